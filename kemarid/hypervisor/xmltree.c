@@ -90,6 +90,20 @@ xmlNode *kmr_xml_find(const xmlNode *node, const char *path)
     return found;
 }
 
+xmlNode **kmr_xml_find_all(const xmlNode *node, const char *path)
+{
+    xmlXPathObject *result = evaluate(node, path);
+    const xmlNodeSet *set = result ? result->nodesetval : NULL;
+    int count = xmlXPathNodeSetGetLength(set);
+    xmlNode **found = g_new0(xmlNode *, (size_t)count + 1);
+
+    for (int i = 0; i < count; i++) {
+        found[i] = set->nodeTab[i];
+    }
+    xmlXPathFreeObject(result);
+    return found;
+}
+
 xmlDoc *kmr_xml_collect(const xmlNode *node, const char *path, const char *name)
 {
     xmlXPathObject *result = evaluate(node, path);

@@ -43,6 +43,9 @@ xmlNode *kmr_xml_find(const xmlNode *node, const char *path);
 xmlNode *kmr_xml_findf(const xmlNode *node, const char *format, ...)
     G_GNUC_PRINTF(2, 3);
 
+/* Returns all nodes that `path` selects, and then NULL, to g_free(). */
+xmlNode **kmr_xml_find_all(const xmlNode *node, const char *path);
+
 /* Returns a document for xmlFreeDoc(). Its root is called `name`, and has a
  * copy of each element that the XPath `path` selects from `node`. */
 xmlDoc *kmr_xml_collect(const xmlNode *node, const char *path,

@@ -5,7 +5,7 @@ kemarictl_SOURCES = \
 	%D%/util/cleanup.c %D%/util/cleanup.h \
 	%D%/util/command.c %D%/util/command.h \
 	%D%/util/error.c %D%/util/error.h \
-	%D%/util/fd.h \
+	%D%/util/fd.h %D%/util/format.h \
 	%D%/util/free_space.c %D%/util/free_space.h \
 	%D%/util/json.h \
 	%D%/util/output.c %D%/util/output.h \
@@ -13,6 +13,7 @@ kemarictl_SOURCES = \
 	%D%/util/progress.c %D%/util/progress.h \
 	%D%/util/reading.c %D%/util/reading.h \
 	%D%/util/root_dir.c %D%/util/root_dir.h \
+	%D%/util/scratch.c %D%/util/scratch.h \
 	%D%/util/settings.c %D%/util/settings.h \
 	%D%/util/size.c %D%/util/size.h \
 	%D%/util/terminal.c %D%/util/terminal.h \

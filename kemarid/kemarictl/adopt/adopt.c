@@ -51,7 +51,7 @@ struct adoption {
 /* Returns kemarid's news of the VM on this node; without an answer, none. */
 static const struct kmr_info_local *ask_kemarid(struct kmr_ctl_vm *vm)
 {
-    return kmr_ctl_vm_refresh(vm, NULL) == 0
+    return QUIETLY(kmr_ctl_vm_refresh(vm)) == 0
                ? &vm->pair->local
                : &kmr_ctl_pair_status_none()->local;
 }
@@ -61,37 +61,33 @@ static bool has_phase(const struct kmr_info_local *local, enum kmr_phase phase)
     return g_str_equal(local->phase, kmr_phase_text(phase));
 }
 
-static int time_out(struct kmr_ctl_vm *vm, const char *action, char **ret_error)
+static kmr_err time_out(struct kmr_ctl_vm *vm, const char *action)
 {
-    kmr_ctl_vm_load(vm, NULL);
-    return kmr_ctl_error_set(
-        ret_error, -ETIMEDOUT, "Pacemaker does not %s %s on %s: %s", action,
-        vm->name, vm->node,
-        vm->resource.failure[0] ? vm->resource.failure
-        : vm->resource.active && g_str_equal(vm->pair->reason_code, "blocked")
-            ? vm->pair->reason
-            : "see `pcs status` and `kemarictl doctor`");
+    QUIETLY(kmr_ctl_vm_load(vm));
+    return kmr_ctl_fail(-ETIMEDOUT, "Pacemaker does not %s %s on %s: %s",
+                        action, vm->name, vm->node,
+                        vm->resource.failure[0] ? vm->resource.failure
+                        : vm->resource.active &&
+                                g_str_equal(vm->pair->reason_code, "blocked")
+                            ? vm->pair->reason
+                            : "see `pcs status` and `kemarictl doctor`");
 }
 
 /*
  * An unpromoted instance has no QEMU, but shows that Pacemaker can run the VM.
  */
-static int start_unpromoted(const struct adoption *adoption, char **ret_error)
+static kmr_err start_unpromoted(const struct adoption *adoption)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = PACEMAKER_TIMEOUT_MS };
     struct kmr_ctl_vm_resource resource;
     g_autofree char *clone = NULL;
-    int err =
-        kmr_ctl_vm_resource_find(adoption->vm->name, &resource, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_resource_find(adoption->vm->name, &resource));
     clone = g_strconcat(resource.id, "-clone", NULL);
     if (kmr_ctl_program_run(KMR_ARGV("crm_resource", "--resource", clone,
                                      "--meta", "--set-parameter=target-role",
                                      "--parameter-value=Unpromoted"),
-                            NULL, REQUEST_TIMEOUT_MS, NULL, ret_error) != 0) {
+                            NULL, REQUEST_TIMEOUT_MS, NULL) != 0) {
         return -EIO;
     }
     while (kmr_ctl_wait_next(&wait)) {
@@ -99,21 +95,22 @@ static int start_unpromoted(const struct adoption *adoption, char **ret_error)
             return 0;
         }
     }
-    return time_out(adoption->vm, "start", ret_error);
+    return time_out(adoption->vm, "start");
 }
 
 /* Returns when kemarid runs the guest, or has certainly failed to start it. */
-static int promote(const struct adoption *adoption, char **ret_error)
+static kmr_err promote(const struct adoption *adoption)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = PACEMAKER_TIMEOUT_MS };
     /* A boot that has ended before this belongs to another attempt. */
     long long began_us = (long long)kmr_now_us();
-    int err = kmr_ctl_vm_resource_enable(adoption->vm->name, true, ret_error);
+    int err = kmr_ctl_vm_resource_enable(adoption->vm->name, true);
 
     /* If this fails, Pacemaker's promote restores the guest. */
     if (!err && kmr_saved_state_exists(adoption->vm->name)) {
-        kmr_ctl_client_call(KMR_ARGV("promote-early", adoption->vm->name),
-                            REQUEST_TIMEOUT_MS, NULL, NULL);
+        QUIETLY(
+            kmr_ctl_client_call(KMR_ARGV("promote-early", adoption->vm->name),
+                                REQUEST_TIMEOUT_MS, NULL));
     }
     while (!err && kmr_ctl_wait_next(&wait)) {
         const struct kmr_info_local *local = ask_kemarid(adoption->vm);
@@ -126,70 +123,63 @@ static int promote(const struct adoption *adoption, char **ret_error)
             has_phase(local, KMR_PHASE_KILLING)) {
             kmr_ctl_wait_restart(&wait);
         } else if (*failure && local->boot_ended_mono_us > began_us) {
-            return kmr_ctl_error_set(ret_error, -EIO,
-                                     "kemarid cannot start %s: %s",
-                                     adoption->vm->name, failure);
+            return kmr_ctl_fail(-EIO, "kemarid cannot start %s: %s",
+                                adoption->vm->name, failure);
         } else if (kmr_file_used_percent(KMR_SAVED_STATE_DIR, NULL) == 100) {
             /* If root cannot write, kemarid waits for room for its vote. */
-            err = kmr_ctl_transfer_store(&adoption->transfer, ret_error);
+            err = kmr_ctl_transfer_store(&adoption->transfer);
         }
     }
-    return err ? err : time_out(adoption->vm, "promote", ret_error);
+    if (err) {
+        return err;
+    }
+    return time_out(adoption->vm, "promote");
 }
 
 /* ---- The steps ---- */
 
-static int create_resource(struct adoption *adoption, char **ret_error)
+static kmr_err create_resource(struct adoption *adoption)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
-    int err =
-        kmr_ctl_virtual_domain_begin(adoption->vm, transfer,
-                                     adoption->plan.definition->xml, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_virtual_domain_begin(adoption->vm, transfer,
+                                     adoption->plan.definition->xml));
     if (transfer->replicated) {
         puts("Creating the replicas");
     }
     adoption->plan.provision.apply = true;
-    if ((err = kmr_ctl_provision(&adoption->plan.provision, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_provision(&adoption->plan.provision));
     /* A forgotten VM's history can be deleted only while it has no resource. */
     if (adoption->vm->generation == 0 &&
-        (err = kmr_ctl_records_accept_images(adoption->vm, ret_error))) {
+        (err = kmr_ctl_records_accept_images(adoption->vm))) {
         return err;
     }
     puts("Creating the resource");
-    if ((err = kmr_ctl_definition_set(adoption->plan.definition, ret_error)) ||
-        (err = kmr_ctl_vm_resource_create(adoption->vm->name, ret_error)) ||
-        (err = kmr_ctl_transfer_autostart_keep(transfer, ret_error)) ||
-        (err = kmr_ctl_boot_time_allow(transfer->vm,
-                                       adoption->plan.method ==
-                                           KMR_CTL_ADOPT_SAVE,
-                                       NULL, ret_error)) ||
-        (err = kmr_ctl_transfer_pin(transfer, adoption->vm->node,
-                                    KMR_CTL_TRANSFER_TAKING, ret_error)) ||
-        (err = kmr_ctl_transfer_store(transfer, ret_error))) {
-        return err;
-    }
-    return start_unpromoted(adoption, ret_error);
+    TRY(kmr_ctl_definition_set(adoption->plan.definition));
+    TRY(kmr_ctl_vm_resource_create(adoption->vm->name));
+    TRY(kmr_ctl_transfer_autostart_keep(transfer));
+    TRY(kmr_ctl_boot_time_allow(transfer->vm,
+                                adoption->plan.method == KMR_CTL_ADOPT_SAVE,
+                                NULL));
+    TRY(kmr_ctl_transfer_pin(transfer, adoption->vm->node,
+                             KMR_CTL_TRANSFER_TAKING));
+    TRY(kmr_ctl_transfer_store(transfer));
+    return start_unpromoted(adoption);
 }
 
 /*
  * Without a definition, neither autostart nor `virsh start` can run the guest.
  */
-static int undefine(const struct kmr_ctl_transfer *transfer, char **ret_error)
+static kmr_err undefine(const struct kmr_ctl_transfer *transfer)
 {
     g_autofree char *name = g_strconcat(transfer->vm, ".libvirt.xml", NULL);
     int err = kmr_file_replace_secret(KMR_SAVED_STATE_DIR, name,
                                       transfer->libvirt_xml);
 
     if (err) {
-        return kmr_ctl_error_set(ret_error, err,
-                                 "cannot write " KMR_SAVED_STATE_DIR "/%s: %s",
-                                 name, strerror(-err));
+        return kmr_ctl_fail(err, "cannot write " KMR_SAVED_STATE_DIR "/%s: %s",
+                            name, strerror(-err));
     }
     printf("Moving libvirt's definition to " KMR_SAVED_STATE_DIR "/%s\n", name);
     return transfer->transient
@@ -197,7 +187,7 @@ static int undefine(const struct kmr_ctl_transfer *transfer, char **ret_error)
                : kmr_ctl_local_domain_run(KMR_ARGV("undefine", transfer->vm,
                                                    "--keep-nvram",
                                                    "--keep-tpm"),
-                                          NULL, ret_error);
+                                          NULL);
 }
 
 static bool has_majority(void)
@@ -217,99 +207,91 @@ static bool has_majority(void)
  * libvirt allows changes during the adoption. And once the guest has left its
  * QEMU, it would stay paused while kemarid waits for votes.
  */
-static int check_unchanged(const struct adoption *adoption, char **ret_error)
+static kmr_err check_unchanged(const struct adoption *adoption)
 {
     if (adoption->had_majority && !has_majority()) {
-        return kmr_ctl_error_set(ret_error, -ENOLINK,
-                                 "kemarid has lost its majority meanwhile; "
-                                 "see: kemarictl status");
+        return kmr_ctl_fail(-ENOLINK,
+                            "kemarid has lost its majority meanwhile; "
+                            "see: kemarictl status");
     }
-    return kmr_ctl_adopt_plan_check(&adoption->plan, &adoption->transfer,
-                                    ret_error);
+    return kmr_ctl_adopt_plan_check(&adoption->plan, &adoption->transfer);
 }
 
-static int on_migrated(void *user, char **ret_error)
+static kmr_err on_migrated(void *user)
 {
     const struct adoption *adoption = user;
-    int err = check_unchanged(adoption, ret_error);
+    int err = check_unchanged(adoption);
 
-    return err ? err : undefine(&adoption->transfer, ret_error);
+    return err ? err : undefine(&adoption->transfer);
 }
 
-static int take_from_libvirt(struct adoption *adoption, char **ret_error)
+static kmr_err take_from_libvirt(struct adoption *adoption)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
     enum kmr_ctl_adopt_method method = adoption->plan.method;
-    int err = kmr_ctl_undo_space_reserve(transfer->vm, 0, ret_error);
+    int err = kmr_ctl_undo_space_reserve(transfer->vm, 0);
 
-    err = err ? err : kmr_ctl_transfer_tpm_keep(transfer, ret_error);
+    err = err ? err : kmr_ctl_transfer_tpm_keep(transfer);
     /*
      * libvirt deletes the TPM's state if a domain stops after it is undefined.
      */
     if (!err && method == KMR_CTL_ADOPT_BOOT && transfer->running) {
         puts("Shutting the guest down");
-        err = kmr_ctl_local_domain_shut_down(adoption->vm->name, ret_error);
+        err = kmr_ctl_local_domain_shut_down(adoption->vm->name);
     }
     kmr_ctl_operation_hold_signals(true);
     if (!err && method == KMR_CTL_ADOPT_MIGRATE) {
         puts("Copying the memory of the running guest");
-        return kmr_ctl_transfer_save_live(transfer, NULL, on_migrated, adoption,
-                                          ret_error);
+        return kmr_ctl_transfer_save_live(transfer, NULL, on_migrated,
+                                          adoption);
     }
-    if (err || (err = undefine(transfer, ret_error)) ||
-        method == KMR_CTL_ADOPT_BOOT) {
+    if (err || (err = undefine(transfer)) || method == KMR_CTL_ADOPT_BOOT) {
         return err;
     }
     puts("Saving the guest's memory");
-    return kmr_ctl_transfer_save(transfer, NULL, ret_error);
+    return kmr_ctl_transfer_save(transfer, NULL);
 }
 
 /*
  * The ownership record of a released VM describes data that libvirt has changed
  * since. It may be replaced, because the plan has found no other QEMU.
  */
-static int accept_images(struct adoption *adoption, char **ret_error)
+static kmr_err accept_images(struct adoption *adoption)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
     struct kmr_ctl_vm *vm = adoption->vm;
-    int err = kmr_ctl_vm_refresh(vm, ret_error);
 
-    if (err ||
-        (transfer->step == KMR_CTL_TRANSFER_TAKING && vm->generation > 0 &&
-         (err = kmr_ctl_records_accept_images(vm, ret_error)))) {
-        return err;
+    TRY(kmr_ctl_vm_refresh(vm));
+    if (transfer->step == KMR_CTL_TRANSFER_TAKING && vm->generation > 0) {
+        TRY(kmr_ctl_records_accept_images(vm));
     }
-    return kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_BOOTING,
-                                  ret_error);
+    return kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_BOOTING);
 }
 
-static int start_in_cluster(struct adoption *adoption, char **ret_error)
+static kmr_err start_in_cluster(struct adoption *adoption)
 {
     int err;
 
     puts(kmr_saved_state_exists(adoption->vm->name)
              ? "Restoring the guest in Kemari's QEMU"
              : "Booting the guest in Kemari's QEMU");
-    err = accept_images(adoption, ret_error);
-    if (!err && (err = promote(adoption, ret_error)) == -EIO) {
+    err = accept_images(adoption);
+    if (!err && (err = promote(adoption)) == -EIO) {
         adoption->refused = kmr_saved_state_exists(adoption->vm->name);
-        kmr_ctl_transfer_save_renew(&adoption->transfer, NULL);
+        QUIETLY(kmr_ctl_transfer_save_renew(&adoption->transfer));
     }
     return err;
 }
 
 /* Deletes the pin. A kept replica may be the only place for a standby. */
-static int admit_others(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err admit_others(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
-    if ((err = kmr_ctl_virtual_domain_end(vm->name, ret_error)) ||
-        (err = kmr_ctl_transfer_end(&adoption->transfer, ret_error)) ||
-        (err = kmr_ctl_vm_load(vm, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_virtual_domain_end(vm->name));
+    TRY(kmr_ctl_transfer_end(&adoption->transfer));
+    TRY(kmr_ctl_vm_load(vm));
     op->await_protection = vm->resource.enabled && vm->resource.clone[0];
     if (!vm->resource.enabled) {
         printf("It is stopped; to boot it, run: kemarictl start %s\n",
@@ -328,34 +310,30 @@ static int admit_others(struct kmr_ctl_operation *op, char **ret_error)
 }
 
 /* Lets the other nodes join, once kemarid has the guest. */
-static int finish(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err finish(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
     const char *vm = op->vm.name;
     struct kmr_ctl_local_domain domain;
-    int err;
 
     puts("Starting a standby");
-    if ((err = kmr_ctl_vm_resource_wait(vm, true, PACEMAKER_TIMEOUT_MS,
-                                        ret_error)) ||
-        (err = kmr_ctl_local_domain_get(vm, &domain, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_resource_wait(vm, true, PACEMAKER_TIMEOUT_MS));
+    TRY(kmr_ctl_local_domain_get(vm, &domain));
     if (!domain.managed) {
-        return kmr_ctl_error_set(ret_error, -ESRCH,
-                                 "%s has stopped; see `kemarictl events`", vm);
+        return kmr_ctl_fail(-ESRCH, "%s has stopped; see `kemarictl events`",
+                            vm);
     }
     kmr_ctl_transfer_tpm_end(&adoption->transfer);
     /* A kemarid that has restarted during the restore leaves it paused. */
-    err = kmr_ctl_transfer_save_resume(vm, domain.state, ret_error);
-    return err ? err : admit_others(op, ret_error);
+    TRY(kmr_ctl_transfer_save_resume(vm, domain.state));
+    return admit_others(op);
 }
 
 /* Gives the guest back to libvirt. */
-static int undo(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err undo(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
-    int err = kmr_ctl_transfer_back_finish(op, &adoption->transfer, ret_error);
+    int err = kmr_ctl_transfer_back_finish(op, &adoption->transfer);
 
     if (!err) {
         printf("%s was not adopted, and is back in libvirt%s\n", op->vm.name,
@@ -368,19 +346,15 @@ static int undo(struct kmr_ctl_operation *op, char **ret_error)
 
 /* ---- The phases ---- */
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
     struct kmr_ctl_local_domain *domain = &adoption->domain;
     struct kmr_ctl_vm *vm = adoption->vm = &op->vm;
-    int err;
 
     g_snprintf(op->record.undo, sizeof(op->record.undo), "kemarictl release %s",
                vm->name);
-    if ((err = kmr_ctl_release_open(op, &adoption->transfer, domain,
-                                    ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_release_open(op, &adoption->transfer, domain));
     if (op->resuming) {
         printf("Plan: an interrupted command ends with %s in the cluster.\n",
                vm->name);
@@ -393,84 +367,82 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         return 0;
     }
     op->needs_node = true;
-    return kmr_ctl_adopt_plan(op, &adoption->transfer, &adoption->plan,
-                              ret_error);
+    return kmr_ctl_adopt_plan(op, &adoption->transfer, &adoption->plan);
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
     int err;
 
     /* The VM is in the cluster, but a killed command may have left its pin. */
     if (!adoption->plan.definition) {
-        return admit_others(op, ret_error);
+        return admit_others(op);
     }
-    if ((err = kmr_ctl_precondition_establish(ret_error)) ||
-        (err = kmr_ctl_transfer_enter(&adoption->transfer,
-                                      KMR_CTL_TRANSFER_PLANNED, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_precondition_establish());
+    TRY(kmr_ctl_transfer_enter(&adoption->transfer, KMR_CTL_TRANSFER_PLANNED));
     adoption->had_majority = has_majority();
-    if ((err = create_resource(adoption, ret_error)) ||
-        (err = check_unchanged(adoption, ret_error)) ||
-        (err = take_from_libvirt(adoption, ret_error)) ||
-        (err = start_in_cluster(adoption, ret_error))) {
+    if ((err = create_resource(adoption)) ||
+        (err = check_unchanged(adoption)) ||
+        (err = take_from_libvirt(adoption)) ||
+        (err = start_in_cluster(adoption))) {
         op->wants_undo = true;
         return err;
     }
-    return finish(op, ret_error);
+    return finish(op);
 }
 
 /* Goes back to libvirt, and plans again, since the domain may have changed. */
-static int start_over(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err start_over(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
     int err;
 
     transfer->running = false; /* A guest that is off boots only once. */
-    err = kmr_ctl_transfer_back_finish(op, transfer, ret_error);
+    err = kmr_ctl_transfer_back_finish(op, transfer);
     kmr_ctl_operation_hold_signals(false);
-    if (err || (err = kmr_ctl_vm_load(&op->vm, ret_error)) ||
-        (err = kmr_ctl_adopt_plan(op, transfer, &adoption->plan, ret_error))) {
+    if (err) {
         return err;
     }
-    return run(op, ret_error);
+    TRY(kmr_ctl_vm_load(&op->vm));
+    TRY(kmr_ctl_adopt_plan(op, transfer, &adoption->plan));
+    return run(op);
 }
 
 /* Continues with a guest that has left libvirt. */
-static int go_on(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err go_on(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
     int err;
 
     kmr_ctl_operation_hold_signals(true);
-    if ((err = kmr_ctl_transfer_save_check(&adoption->transfer, ret_error))) {
+    TRY(kmr_ctl_transfer_save_check(&adoption->transfer));
+    err = start_in_cluster(adoption);
+    op->wants_undo = err;
+    if (err) {
         return err;
     }
-    err = start_in_cluster(adoption, ret_error);
-    op->wants_undo = err;
-    return err ? err : finish(op, ret_error);
+    return finish(op);
 }
 
 /*
  * The step says what the killed command was doing. Only libvirt can say whether
  * that took effect, because QEMU and Pacemaker go on without the command.
  */
-static int resume(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err resume(struct kmr_ctl_operation *op)
 {
     const struct adoption *adoption = op->state;
     const struct kmr_ctl_local_domain *domain = &adoption->domain;
 
     if (domain->managed && op->vm.resource.enabled) {
-        return finish(op, ret_error);
+        return finish(op);
     }
     switch (adoption->transfer.step) {
     case KMR_CTL_TRANSFER_TAKING:
     case KMR_CTL_TRANSFER_BOOTING:
         if (!domain->persistent && domain->state == KMR_CTL_RUN_OFF) {
-            return go_on(op, ret_error);
+            return go_on(op);
         }
         break;
     case KMR_CTL_TRANSFER_PLANNED:
@@ -478,7 +450,7 @@ static int resume(struct kmr_ctl_operation *op, char **ret_error)
     case KMR_CTL_TRANSFER_REMOVING:
         break;
     }
-    return start_over(op, ret_error);
+    return start_over(op);
 }
 
 static void clear(void *state)

@@ -48,65 +48,60 @@ static const struct {
       "backup checkpoints; remove them with `virsh checkpoint-delete`" },
 };
 
-static int inspect_domain(struct kmr_ctl_transfer *transfer, const char *node,
-                          char **ret_error)
+static kmr_err inspect_domain(struct kmr_ctl_transfer *transfer,
+                              const char *node)
 {
     const char *vm = transfer->vm;
     struct kmr_ctl_local_domain domain;
-    int found = kmr_ctl_local_domain_get(vm, &domain, ret_error);
+    int found = kmr_ctl_local_domain_get(vm, &domain);
 
     if (found < 0) {
         return found;
     }
     if (domain.state == KMR_CTL_RUN_OFF && !domain.persistent) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
+        return kmr_ctl_fail(
+            -ENOENT,
             "libvirt on %s has no domain %s; run this command on its node, "
             "with the name that `virsh list` shows",
             node, kmr_ctl_domain_name(vm));
     }
     if (domain.state != KMR_CTL_RUN_OFF &&
         domain.state != KMR_CTL_RUN_RUNNING) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "%s is paused or suspended; resume it, or shut it down", vm);
+        return kmr_ctl_fail(
+            -EBUSY, "%s is paused or suspended; resume it, or shut it down",
+            vm);
     }
     for (size_t i = 0; i < G_N_ELEMENTS(attachments); i++) {
-        found = kmr_ctl_local_domain_is(vm, attachments[i].filter, ret_error);
+        found = kmr_ctl_local_domain_is(vm, attachments[i].filter);
         if (found != 0) {
             return found < 0 ? found
-                             : kmr_ctl_error_set(ret_error, -EBUSY, "%s has %s",
-                                                 vm, attachments[i].problem);
+                             : kmr_ctl_fail(-EBUSY, "%s has %s", vm,
+                                            attachments[i].problem);
         }
     }
-    found = kmr_ctl_local_domain_is(vm, "--autostart", ret_error);
+    found = kmr_ctl_local_domain_is(vm, "--autostart");
     transfer->autostart = found > 0;
     transfer->transient = !domain.persistent;
     transfer->running = domain.state == KMR_CTL_RUN_RUNNING;
     return MIN(found, 0);
 }
 
-static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
-                         char **ret_id, char **ret_error)
+static kmr_err check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
+                             char **ret_id)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    int err;
 
     /* The view does not show a damaged definition. */
     if (vm->has_resource ||
-        kmr_ctl_definition_load(vm->name, &definition, NULL) != -ENOENT) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
-            "the cluster already has a VM named %s; rename "
-            "the domain, or run: kemarictl undefine %s",
-            vm->name, vm->name);
+        QUIETLY(kmr_ctl_definition_load(vm->name, &definition)) != -ENOENT) {
+        return kmr_ctl_fail(-EEXIST,
+                            "the cluster already has a VM named %s; rename "
+                            "the domain, or run: kemarictl undefine %s",
+                            vm->name, vm->name);
     }
-    if ((err = kmr_ctl_release_check_site(vm, ret_error)) ||
-        (err = kmr_ctl_virtual_domain_check(vm, ret_replaced, ret_error))) {
-        return err;
-    }
-    return kmr_ctl_vm_resource_choose_id(vm->name, *ret_replaced, ret_id,
-                                         ret_error);
+    TRY(kmr_ctl_release_check_site(vm));
+    TRY(kmr_ctl_virtual_domain_check(vm, ret_replaced));
+    return kmr_ctl_vm_resource_choose_id(vm->name, *ret_replaced, ret_id);
 }
 
 /* ---- The new definition ---- */
@@ -128,7 +123,7 @@ static char *reason_to_reboot(xmlDoc *live, enum kmr_ctl_adopt_method method,
                                KMR_SAVED_STATE_MAX_GIB);
     }
     /* Undoing a live migration needs the space of a save, too. */
-    kmr_ctl_transfer_save_check_domain(live, &reason);
+    CATCH(&reason, kmr_ctl_transfer_save_check_domain(live));
     return reason;
 }
 
@@ -176,10 +171,10 @@ static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
 }
 
 /* Gets the disks and NICs of the running domain, as a text to g_free(). */
-static int read_backends(const char *vm, char **ret_text, char **ret_error)
+static kmr_err read_backends(const char *vm, char **ret_text)
 {
     g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_local_domain_full_xml(vm, &doc, ret_error);
+    int err = kmr_ctl_local_domain_full_xml(vm, &doc);
 
     if (!err) {
         kmr_xml_drop_all(xmlDocGetRootElement(doc),
@@ -204,20 +199,20 @@ static enum kmr_ctl_storage choose_storage(const struct kmr_ctl_args *args,
                : kmr_ctl_storage_mode_choose(domain);
 }
 
-static int build_definition(const struct kmr_ctl_operation *op,
-                            struct kmr_ctl_transfer *transfer,
-                            struct kmr_ctl_adopt_plan *plan, char **ret_reason,
-                            char **ret_error)
+static kmr_err build_definition(const struct kmr_ctl_operation *op,
+                                struct kmr_ctl_transfer *transfer,
+                                struct kmr_ctl_adopt_plan *plan,
+                                char **ret_reason)
 {
     const struct kmr_ctl_args *args = op->args;
     const char *vm = transfer->vm;
     g_autoptr(GString) chain = g_string_new(NULL);
     xmlDoc *next = NULL, *live = NULL;
-    int err = kmr_ctl_local_domain_xml(vm, false, &next, ret_error);
+    int err = kmr_ctl_local_domain_xml(vm, false, &next);
 
     if (!err && transfer->running && !kmr_ctl_command_flag(args, "--reboot")) {
-        err = read_backends(vm, &plan->backends, ret_error);
-        err = err ? err : kmr_ctl_local_domain_xml(vm, true, &live, ret_error);
+        err = read_backends(vm, &plan->backends);
+        err = err ? err : kmr_ctl_local_domain_xml(vm, true, &live);
     }
     /* `virsh edit` can name a volume for the TPM's state without a reboot. */
     if (live && kmr_domxml_tpm_image(xmlDocGetRootElement(next))) {
@@ -243,9 +238,7 @@ static int build_definition(const struct kmr_ctl_operation *op,
     /* A guest that keeps running has the chain that its QEMU has open. */
     if (!err && plan->method == KMR_CTL_ADOPT_BOOT && chain->len > 0) {
         fputs(chain->str, stdout);
-        err = plan->definition->xml
-                  ? kmr_ctl_backing_chain_confirm(op, ret_error)
-                  : 0;
+        err = plan->definition->xml ? kmr_ctl_backing_chain_confirm(op) : 0;
     }
     xmlFreeDoc(next);
     xmlFreeDoc(live);
@@ -255,9 +248,9 @@ static int build_definition(const struct kmr_ctl_operation *op,
 /* ---- The plan ---- */
 
 /* Says what happens to the guest. A `reason` means that this needs consent. */
-static int announce_method(const struct kmr_ctl_operation *op,
-                           const struct kmr_ctl_adopt_plan *plan, bool running,
-                           const char *reason, char **ret_error)
+static kmr_err announce_method(const struct kmr_ctl_operation *op,
+                               const struct kmr_ctl_adopt_plan *plan,
+                               bool running, const char *reason)
 {
     bool saves = plan->method == KMR_CTL_ADOPT_SAVE;
 
@@ -276,54 +269,44 @@ static int announce_method(const struct kmr_ctl_operation *op,
         kmr_ctl_command_confirm(saves ? "Pause" : "Reboot", op->vm.name)) {
         return 0;
     }
-    return kmr_ctl_error_set(ret_error, -ECANCELED,
-                             "%s was not adopted; to allow %s", op->vm.name,
-                             saves ? "the pause, add --save"
-                                   : "the reboot, add --reboot");
+    return kmr_ctl_fail(-ECANCELED, "%s was not adopted; to allow %s",
+                        op->vm.name,
+                        saves ? "the pause, add --save"
+                              : "the reboot, add --reboot");
 }
 
-int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
-                       struct kmr_ctl_transfer *transfer,
-                       struct kmr_ctl_adopt_plan *plan, char **ret_error)
+kmr_err kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
+                           struct kmr_ctl_transfer *transfer,
+                           struct kmr_ctl_adopt_plan *plan)
 {
     const char *vm = op->vm.name, *node = op->vm.node;
     g_autofree char *reason = NULL, *replaced = NULL, *id = NULL;
     int err;
 
     puts("Checking the domain");
-    if ((err = inspect_domain(transfer, node, ret_error)) ||
-        (err = check_cluster(&op->vm, &replaced, &id, ret_error)) ||
-        (err = kmr_ctl_transfer_save_check(transfer, ret_error)) ||
-        (err = build_definition(op, transfer, plan, &reason, ret_error))) {
-        return err;
-    }
+    TRY(inspect_domain(transfer, node));
+    TRY(check_cluster(&op->vm, &replaced, &id));
+    TRY(kmr_ctl_transfer_save_check(transfer));
+    TRY(build_definition(op, transfer, plan, &reason));
     if (!plan->definition->xml) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "%s cannot be adopted; fix the errors above, and try again", vm);
     }
     if (transfer->replicated) {
         plan->definition->origin = g_strdup(node);
     } else if (transfer->reserved &&
-               (err = kmr_ctl_reservation_run("show", plan->definition->xml,
-                                              ret_error))) {
+               (err = kmr_ctl_reservation_run("show", plan->definition->xml))) {
         return err;
     }
-    if ((err = kmr_ctl_definition_pin(plan->definition, NULL, ret_error)) ||
-        (err = kmr_ctl_definition_validate(plan->definition, ret_error)) ||
-        (err = kmr_ctl_definition_pin_check_tpm(plan->definition->xml,
-                                                ret_error)) ||
-        (err =
-             kmr_ctl_definition_conflict_check(plan->definition, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_definition_pin(plan->definition, NULL));
+    TRY(kmr_ctl_definition_validate(plan->definition));
+    TRY(kmr_ctl_definition_pin_check_tpm(plan->definition->xml));
+    TRY(kmr_ctl_definition_conflict_check(plan->definition));
     puts("Checking the nodes");
-    if ((err = kmr_ctl_precondition_require(KMR_CTL_OCCASION_ADOPT, vm,
-                                            plan->definition->storage ==
-                                                KMR_CTL_STORAGE_SHARED,
-                                            ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_precondition_require(KMR_CTL_OCCASION_ADOPT, vm,
+                                     plan->definition->storage ==
+                                         KMR_CTL_STORAGE_SHARED));
     plan->provision = (struct kmr_ctl_provision){
         .xml = plan->definition->xml,
         .source = node,
@@ -331,11 +314,10 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
         /* A release that is undone has left its replicas on the hosts. */
         .keep_data = op->vm.unfinished.kind && op->vm.generation > 0,
     };
-    if ((err = kmr_ctl_provision(&plan->provision, ret_error)) ||
-        (err = kmr_ctl_checksum_compare(plan->definition, NULL, ret_error)) ||
-        (plan->method != KMR_CTL_ADOPT_BOOT && !transfer->transient &&
-         (err = kmr_ctl_pending_changes_check(op, ret_error)))) {
-        return err;
+    TRY(kmr_ctl_provision(&plan->provision));
+    TRY(kmr_ctl_checksum_compare(plan->definition, NULL));
+    if (plan->method != KMR_CTL_ADOPT_BOOT && !transfer->transient) {
+        TRY(kmr_ctl_pending_changes_check(op));
     }
     printf("Plan: %s becomes the resource %s-clone, with %s disks.\n"
            "libvirt's definition is removed.%s\n",
@@ -358,28 +340,25 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
     if (transfer->running) {
         kmr_ctl_estimate_briefly(vm, transfer->replicated);
     }
-    return announce_method(op, plan, transfer->running, reason, ret_error);
+    return announce_method(op, plan, transfer->running, reason);
 }
 
 /* After a snapshot, for example, the planned definition has outdated images. */
-int kmr_ctl_adopt_plan_check(const struct kmr_ctl_adopt_plan *plan,
-                             const struct kmr_ctl_transfer *transfer,
-                             char **ret_error)
+kmr_err kmr_ctl_adopt_plan_check(const struct kmr_ctl_adopt_plan *plan,
+                                 const struct kmr_ctl_transfer *transfer)
 {
     g_autofree char *xml = NULL, *backends = NULL;
     g_autoptr(xmlDoc) next = NULL;
-    int err = kmr_ctl_local_domain_xml(transfer->vm, false, &next, ret_error);
 
-    if (err || (plan->backends &&
-                (err = read_backends(transfer->vm, &backends, ret_error)))) {
-        return err;
+    TRY(kmr_ctl_local_domain_xml(transfer->vm, false, &next));
+    if (plan->backends) {
+        TRY(read_backends(transfer->vm, &backends));
     }
     xml = kmr_xml_dump(next, "UTF-8");
     if (g_strcmp0(xml, transfer->libvirt_xml) != 0 ||
         g_strcmp0(backends, plan->backends) != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
-            "another program has changed the domain %s meanwhile",
+        return kmr_ctl_fail(
+            -ESTALE, "another program has changed the domain %s meanwhile",
             transfer->vm);
     }
     return 0;

@@ -5,6 +5,7 @@
 /* Decides whether and how a libvirt domain can be adopted. */
 
 #include "kemarictl/define/provision.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/transfer.h"
 
@@ -29,13 +30,12 @@ struct kmr_ctl_adopt_plan {
  * `plan`, and changes nothing else. Returns 0, or -errno and a message to
  * g_free().
  */
-int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
-                       struct kmr_ctl_transfer *transfer,
-                       struct kmr_ctl_adopt_plan *plan, char **ret_error);
+kmr_err kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
+                           struct kmr_ctl_transfer *transfer,
+                           struct kmr_ctl_adopt_plan *plan);
 
 /* Fails if another program has changed the domain since it was planned. */
-int kmr_ctl_adopt_plan_check(const struct kmr_ctl_adopt_plan *plan,
-                             const struct kmr_ctl_transfer *transfer,
-                             char **ret_error);
+kmr_err kmr_ctl_adopt_plan_check(const struct kmr_ctl_adopt_plan *plan,
+                                 const struct kmr_ctl_transfer *transfer);
 
 #endif

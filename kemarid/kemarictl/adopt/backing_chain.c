@@ -135,8 +135,7 @@ void kmr_ctl_backing_chain_complete(xmlDoc *domain, GString *report)
     }
 }
 
-int kmr_ctl_backing_chain_confirm(const struct kmr_ctl_operation *op,
-                                  char **ret_error)
+kmr_err kmr_ctl_backing_chain_confirm(const struct kmr_ctl_operation *op)
 {
     if (kmr_ctl_command_flag(op->args, KMR_CTL_BACKING_CHAIN_ALLOW)) {
         return 0;
@@ -148,8 +147,8 @@ int kmr_ctl_backing_chain_confirm(const struct kmr_ctl_operation *op,
     return op->dry_run ||
                    kmr_ctl_command_confirm("Trust this chain of", op->vm.name)
                ? 0
-               : kmr_ctl_error_set(ret_error, -ECANCELED,
-                                   "%s was not adopted; if the chain is right, "
-                                   "add " KMR_CTL_BACKING_CHAIN_ALLOW,
-                                   op->vm.name);
+               : kmr_ctl_fail(-ECANCELED,
+                              "%s was not adopted; if the chain is right, "
+                              "add " KMR_CTL_BACKING_CHAIN_ALLOW,
+                              op->vm.name);
 }

@@ -12,6 +12,7 @@
 #include <glib.h>
 #include <libxml/tree.h>
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/operation.h"
 
 #define KMR_CTL_BACKING_CHAIN_ALLOW "--allow-backing-chain"
@@ -23,7 +24,6 @@
 void kmr_ctl_backing_chain_complete(xmlDoc *domain, GString *report);
 
 /* Gets the consent to a printed report. Follows error.h. */
-int kmr_ctl_backing_chain_confirm(const struct kmr_ctl_operation *op,
-                                  char **ret_error);
+kmr_err kmr_ctl_backing_chain_confirm(const struct kmr_ctl_operation *op);
 
 #endif

@@ -35,13 +35,12 @@ static const struct {
       "on_reboot | on_poweroff | metadata | *[local-name()='commandline']" },
 };
 
-static int read_xml(const char *vm, const char *option, xmlDoc **ret_doc,
-                    char **ret_error)
+static kmr_err read_xml(const char *vm, const char *option, xmlDoc **ret_doc)
 {
     g_autofree char *xml = NULL;
     int err =
         kmr_ctl_program_virsh(KMR_ARGV("dumpxml", "--migratable", vm, option),
-                              NULL, TIMEOUT_MS, &xml, ret_error);
+                              NULL, TIMEOUT_MS, &xml);
 
     if (!err) {
         *ret_doc = kmr_xml_parse(xml, strlen(xml));
@@ -91,19 +90,15 @@ static void add_missing(GString *text, char sign, const GPtrArray *list,
     }
 }
 
-int kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op,
-                                  char **ret_error)
+kmr_err kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op)
 {
     const char *vm = op->vm.name;
     g_autoptr(xmlDoc) live_xml = NULL, next_xml = NULL;
     g_autoptr(GPtrArray) live = NULL, next = NULL;
     g_autoptr(GString) text = g_string_new(NULL);
-    int err;
 
-    if ((err = read_xml(vm, NULL, &live_xml, ret_error)) ||
-        (err = read_xml(vm, "--inactive", &next_xml, ret_error))) {
-        return err;
-    }
+    TRY(read_xml(vm, NULL, &live_xml));
+    TRY(read_xml(vm, "--inactive", &next_xml));
     drop_choices(xmlDocGetRootElement(live_xml),
                  xmlDocGetRootElement(next_xml));
     live = take_parts(live_xml);
@@ -127,8 +122,8 @@ int kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op,
         kmr_ctl_command_confirm("Drop the pending changes of", vm)) {
         return 0;
     }
-    return kmr_ctl_error_set(
-        ret_error, -ECANCELED,
+    return kmr_ctl_fail(
+        -ECANCELED,
         "%s was not adopted; to apply its pending changes, add --reboot; to "
         "give them up, add " KMR_CTL_PENDING_CHANGES_DROP,
         vm);

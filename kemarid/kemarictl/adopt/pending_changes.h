@@ -2,6 +2,7 @@
 #ifndef KMR_KEMARICTL_ADOPT_PENDING_CHANGES_H
 #define KMR_KEMARICTL_ADOPT_PENDING_CHANGES_H
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/operation.h"
 
 #define KMR_CTL_PENDING_CHANGES_DROP "--drop-pending"
@@ -11,7 +12,6 @@
  * have changed at the VM's next boot, and fails unless the user gives that up.
  * It blocks, and follows error.h.
  */
-int kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op,
-                                  char **ret_error);
+kmr_err kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op);
 
 #endif

@@ -135,14 +135,13 @@ static void move_to_own_scope(pid_t pid)
     g_autofree char *unit = g_strconcat("kemari-ram-", number, ".scope", NULL);
 
     if (access("/run/systemd/system", F_OK) == 0) {
-        kmr_ctl_program_run(KMR_ARGV("busctl", "call",
-                                     "org.freedesktop.systemd1",
-                                     "/org/freedesktop/systemd1",
-                                     "org.freedesktop.systemd1.Manager",
-                                     "StartTransientUnit", "ssa(sv)a(sa(sv))",
-                                     unit, "fail", "1", "PIDs", "au", "1",
-                                     number, "0"),
-                            NULL, SCOPE_TIMEOUT_MS, NULL, NULL);
+        QUIETLY(kmr_ctl_program_run(
+            KMR_ARGV("busctl", "call", "org.freedesktop.systemd1",
+                     "/org/freedesktop/systemd1",
+                     "org.freedesktop.systemd1.Manager", "StartTransientUnit",
+                     "ssa(sv)a(sa(sv))", unit, "fail", "1", "PIDs", "au", "1",
+                     number, "0"),
+            NULL, SCOPE_TIMEOUT_MS, NULL));
     }
 }
 

@@ -39,68 +39,65 @@ struct release {
 
 /* ---- The plan ---- */
 
-int kmr_ctl_release_open(struct kmr_ctl_operation *op,
-                         struct kmr_ctl_transfer *transfer,
-                         struct kmr_ctl_local_domain *ret_domain,
-                         char **ret_error)
+kmr_err kmr_ctl_release_open(struct kmr_ctl_operation *op,
+                             struct kmr_ctl_transfer *transfer,
+                             struct kmr_ctl_local_domain *ret_domain)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
     int err;
 
     if (op->resuming && strcmp(vm->unfinished.node, vm->node) != 0) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     transfer->vm = vm->name;
-    err = kmr_ctl_transfer_open(transfer, vm->node, ret_error);
+    err = kmr_ctl_transfer_open(transfer, vm->node);
     op->resuming = transfer->libvirt_xml;
-    return err ? err
-               : kmr_ctl_local_domain_get(vm->name, ret_domain, ret_error);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_local_domain_get(vm->name, ret_domain);
 }
 
-int kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm)
 {
     return !vm->has_site
                ? 0
-               : kmr_ctl_error_set(
-                     ret_error, -EBUSY,
+               : kmr_ctl_fail(
+                     -EBUSY,
                      "%s has a second site, and this one is %s; first see "
                      "\"Removing the second site\" in the manual",
                      vm->name, kmr_ctl_site_record_role(&vm->site));
 }
 
 /* Requires that this node has the guest or, if that is stopped, its data. */
-static int check_cluster(struct kmr_ctl_vm *vm, char **ret_former,
-                         char **ret_error)
+static kmr_err check_cluster(struct kmr_ctl_vm *vm, char **ret_former)
 {
     unsigned needs = KMR_CTL_NEEDS_DEFINITION |
                      (vm->has_resource ? KMR_CTL_NEEDS_RESOURCE : 0);
     int err;
 
-    if ((err = kmr_ctl_vm_require(vm, needs, ret_error)) ||
-        (err = kmr_ctl_release_check_site(vm, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_require(vm, needs));
+    TRY(kmr_ctl_release_check_site(vm));
     if (!vm->primary[0] && (vm->resource.enabled || vm->resource.active)) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        return kmr_ctl_fail(
+            -EBUSY,
             "%s is neither running nor disabled; run: kemarictl stop %s",
             vm->name, vm->name);
     }
     /* Under libvirt, the guest would read old data in place of an error. */
     if (vm->pair->verify.lost_bytes > 0) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s is not released: %s",
-                                 vm->name, vm->pair->verify.mismatch);
+        return kmr_ctl_fail(-EIO, "%s is not released: %s", vm->name,
+                            vm->pair->verify.mismatch);
     }
-    err = kmr_ctl_vm_check_images(vm, ret_error);
-    err = err ? err : kmr_ctl_virtual_domain_check(vm, ret_former, ret_error);
+    err = kmr_ctl_vm_check_images(vm);
+    err = err ? err : kmr_ctl_virtual_domain_check(vm, ret_former);
     return err || !vm->resource.enabled || *ret_former
                ? err
-               : kmr_ctl_vm_resource_check_dependents(&vm->resource, ret_error);
+               : kmr_ctl_vm_resource_check_dependents(&vm->resource);
 }
 
-static int check_domain(const struct kmr_ctl_definition *definition,
-                        const struct kmr_ctl_local_domain *domain,
-                        char **ret_error)
+static kmr_err check_domain(const struct kmr_ctl_definition *definition,
+                            const struct kmr_ctl_local_domain *domain)
 {
     const char *vm = definition->vm;
     bool is_config = definition->file &&
@@ -108,32 +105,30 @@ static int check_domain(const struct kmr_ctl_definition *definition,
     int saved;
 
     if (domain->persistent && !is_config) {
-        return kmr_ctl_error_set(ret_error, -EEXIST,
-                                 "libvirt has another definition of %s; run: "
-                                 "virsh undefine --keep-nvram --keep-tpm %s",
-                                 vm, kmr_ctl_domain_word(vm));
+        return kmr_ctl_fail(-EEXIST,
+                            "libvirt has another definition of %s; run: "
+                            "virsh undefine --keep-nvram --keep-tpm %s",
+                            vm, kmr_ctl_domain_word(vm));
     }
     if (domain->managed && domain->state != KMR_CTL_RUN_RUNNING &&
-        kmr_ctl_transfer_live_has_paused(vm, NULL) != 1) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "%s is paused; see: kemarictl status %s", vm,
-                                 vm);
+        QUIETLY(kmr_ctl_transfer_live_has_paused(vm)) != 1) {
+        return kmr_ctl_fail(-EBUSY, "%s is paused; see: kemarictl status %s",
+                            vm, vm);
     }
-    saved = kmr_ctl_local_domain_is(vm, "--with-managed-save", ret_error);
+    saved = kmr_ctl_local_domain_is(vm, "--with-managed-save");
     return saved <= 0
                ? saved
-               : kmr_ctl_error_set(ret_error, -ESTALE,
-                                   "libvirt would restore an old managed save "
-                                   "of %s; run: virsh managedsave-remove %s",
-                                   vm, kmr_ctl_domain_word(vm));
+               : kmr_ctl_fail(-ESTALE,
+                              "libvirt would restore an old managed save "
+                              "of %s; run: virsh managedsave-remove %s",
+                              vm, kmr_ctl_domain_word(vm));
 }
 
 /*
  * Sets the definition for libvirt. It uses libvirt's default emulator, or
  * Kemari's if only that has the machine type.
  */
-static int prepare_definition(struct release *release, const char *xml,
-                              char **ret_error)
+static kmr_err prepare_definition(struct release *release, const char *xml)
 {
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *dom;
@@ -143,7 +138,7 @@ static int prepare_definition(struct release *release, const char *xml,
                                    &error);
 
     if (err) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error.text);
+        return kmr_ctl_fail(err, "%s", error.text);
     }
     root = xmlDocGetRootElement(kmr_domxml_doc(dom));
     if (!kmr_xml_child(root, "uuid")) {
@@ -158,9 +153,8 @@ static int prepare_definition(struct release *release, const char *xml,
                       sizeof(machine))) {
         strcpy(machine, "pc");
     }
-    if (kmr_ctl_local_domain_run(KMR_ARGV("domcapabilities", "--machine",
-                                          machine),
-                                 NULL, NULL) != 0) {
+    if (QUIETLY(kmr_ctl_local_domain_run(
+            KMR_ARGV("domcapabilities", "--machine", machine), NULL)) != 0) {
         xmlNewTextChild(kmr_xml_child(root, "devices"), NULL,
                         BAD_CAST "emulator",
                         BAD_CAST kmr_config_emulator(kmr_ctl_settings()));
@@ -173,10 +167,10 @@ static int prepare_definition(struct release *release, const char *xml,
     return 0;
 }
 
-static int read_devices(const char *vm, char **ret_text, char **ret_error)
+static kmr_err read_devices(const char *vm, char **ret_text)
 {
     g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_local_domain_full_xml(vm, &doc, ret_error);
+    int err = kmr_ctl_local_domain_full_xml(vm, &doc);
 
     if (!err) {
         kmr_xml_drop_all(xmlDocGetRootElement(doc),
@@ -205,7 +199,7 @@ static void choose_method(struct release *release, xmlDoc *live, bool save)
  * Sets `live_xml`. The guest keeps its emulator until its next boot, because
  * QEMU does not promise that an older release can load a saved state.
  */
-static int prepare_live(struct release *release, bool save, char **ret_error)
+static kmr_err prepare_live(struct release *release, bool save)
 {
     const struct kmr_domxml_pair plain = {
         .role = KMR_DOMXML_PLAIN,
@@ -216,18 +210,14 @@ static int prepare_live(struct release *release, bool save, char **ret_error)
     xmlDoc *live;
     int err;
 
-    if ((err = read_devices(release->transfer.vm, &release->devices,
-                            ret_error)) ||
-        (err = kmr_ctl_local_domain_xml(release->transfer.vm, true, &live,
-                                        ret_error))) {
-        return err;
-    }
+    TRY(read_devices(release->transfer.vm, &release->devices));
+    TRY(kmr_ctl_local_domain_xml(release->transfer.vm, true, &live));
     xml = kmr_xml_dump(live, "UTF-8");
-    if ((err = kmr_ctl_transfer_save_check_domain(live, &error)) ||
+    if ((err = CATCH(&error, kmr_ctl_transfer_save_check_domain(live))) ||
         (err = kmr_domxml_read_text(xml, strlen(xml), "", &dom, NULL)) ||
         (err = kmr_domxml_derive(dom, NULL, &plain, &release->live_xml))) {
-        kmr_ctl_error_set(ret_error, err, "%s; use --reboot",
-                          error ? error : "the live domain XML is unusable");
+        err = kmr_ctl_fail(err, "%s; use --reboot",
+                           error ? error : "the live domain XML is unusable");
     } else {
         choose_method(release, live, save);
     }
@@ -236,30 +226,26 @@ static int prepare_live(struct release *release, bool save, char **ret_error)
     return err;
 }
 
-static int plan(struct kmr_ctl_operation *op,
-                const struct kmr_ctl_local_domain *domain, char **ret_error)
+static kmr_err plan(struct kmr_ctl_operation *op,
+                    const struct kmr_ctl_local_domain *domain)
 {
     struct release *release = op->state;
     struct kmr_ctl_transfer *transfer = &release->transfer;
     struct kmr_ctl_vm *vm = &op->vm;
     g_autofree char *former = NULL;
-    int err = check_cluster(vm, &former, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(check_cluster(vm, &former));
     kmr_ctl_transfer_clear(transfer);
     transfer->replicated =
         vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
     transfer->reserved = vm->definition->storage == KMR_CTL_STORAGE_RESERVED;
     transfer->virtual_domain = transfer->transient = former;
     op->needs_node = transfer->running = domain->managed;
-    if ((err = check_domain(vm->definition, domain, ret_error)) ||
-        (err = prepare_definition(release, vm->definition->xml, ret_error)) ||
-        (!former &&
-         (err = kmr_ctl_transfer_autostart_get(transfer, vm->resource.id,
-                                               ret_error)))) {
-        return err;
+    TRY(check_domain(vm->definition, domain));
+    TRY(prepare_definition(release, vm->definition->xml));
+    if (!former) {
+        TRY(kmr_ctl_transfer_autostart_get(transfer, vm->resource.id));
     }
     printf("Plan: %s leaves the cluster, and becomes a plain libvirt domain on "
            "%s%s.\n",
@@ -267,8 +253,7 @@ static int plan(struct kmr_ctl_operation *op,
            transfer->autostart ? ", with its former autostart" : "");
     if (domain->managed && vm->resource.enabled &&
         !kmr_ctl_command_flag(op->args, "--reboot")) {
-        err = prepare_live(release, kmr_ctl_command_flag(op->args, "--save"),
-                           ret_error);
+        err = prepare_live(release, kmr_ctl_command_flag(op->args, "--save"));
     } else {
         puts(transfer->running ? "The guest is shut down, and boots again."
                                : "The guest stays shut off.");
@@ -281,16 +266,14 @@ static int plan(struct kmr_ctl_operation *op,
     return err;
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct release *release = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
     struct kmr_ctl_local_domain domain = { 0 };
-    int err = kmr_ctl_release_open(op, &release->transfer, &domain, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_release_open(op, &release->transfer, &domain));
     /* A guest that still runs in the cluster needs a new plan. */
     op->resuming &= !(domain.managed && vm->resource.enabled);
     release->done = !op->resuming && vm->unfinished.kind && !vm->definition &&
@@ -299,7 +282,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         printf("Plan: an interrupted command ends with %s in plain libvirt.\n",
                vm->name);
     } else {
-        err = plan(op, &domain, ret_error);
+        err = plan(op, &domain);
     }
     g_snprintf(op->record.undo, sizeof(op->record.undo),
                "kemarictl adopt %s%s%s", vm->name,
@@ -316,27 +299,26 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 /* ---- Taking the guest from kemarid ---- */
 
 /* The pin stops the other instances. A standby would take over after a save. */
-static int wait_until_alone(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err wait_until_alone(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = STANDBY_TIMEOUT_MS };
 
-    while (kmr_ctl_wait_next(&wait) && kmr_ctl_vm_refresh(vm, NULL) == 0 &&
+    while (kmr_ctl_wait_next(&wait) && QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 &&
            vm->runs_here) {
         if (kmr_ctl_pair_status_is(vm->pair, "unprotected") &&
             !vm->standby[0]) {
             return 0;
         }
     }
-    return kmr_ctl_error_set(
-        ret_error, -EBUSY,
-        "%s has moved, or keeps its standby; see: kemarictl status %s",
+    return kmr_ctl_fail(
+        -EBUSY, "%s has moved, or keeps its standby; see: kemarictl status %s",
         vm->name, vm->name);
 }
 
 /*
  * A save is a migration. kemarid makes these settings again for each standby.
  */
-static int reset_migration(const char *vm, char **ret_error)
+static kmr_err reset_migration(const char *vm)
 {
     static const char *const commands[] = {
         "{\"execute\": \"migrate-set-capabilities\", \"arguments\": "
@@ -348,60 +330,51 @@ static int reset_migration(const char *vm, char **ret_error)
     int err = 0;
 
     for (size_t i = 0; !err && i < G_N_ELEMENTS(commands); i++) {
-        err = kmr_ctl_local_domain_qmp(vm, commands[i], NULL, ret_error);
+        err = kmr_ctl_local_domain_qmp(vm, commands[i], NULL);
     }
     return err;
 }
 
 /* libvirt does not know of the migration, and allows changes meanwhile. */
-static int on_migrated(void *user, char **ret_error)
+static kmr_err on_migrated(void *user)
 {
     const struct release *release = user;
     g_autofree char *devices = NULL;
-    int err = read_devices(release->transfer.vm, &devices, ret_error);
+    int err = read_devices(release->transfer.vm, &devices);
 
     return err || g_strcmp0(devices, release->devices) == 0
                ? err
-               : kmr_ctl_error_set(
-                     ret_error, -ESTALE,
+               : kmr_ctl_fail(
+                     -ESTALE,
                      "another program has changed the domain %s meanwhile",
                      release->transfer.vm);
 }
 
-static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
-                      char **ret_error)
+static kmr_err stop_guest(struct release *release, struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_transfer *transfer = &release->transfer;
     int err;
 
     /* An interrupted command may have left the guest paused. */
-    if ((err = kmr_ctl_transfer_save_resume(vm->name, KMR_CTL_RUN_HALTED,
-                                            ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_transfer_save_resume(vm->name, KMR_CTL_RUN_HALTED));
     puts("Stopping the standby");
     /* The transfer is stored only when this node alone has the guest. */
-    if ((err = kmr_ctl_transfer_pin(transfer, vm->node,
-                                    KMR_CTL_TRANSFER_RETURNING, ret_error)) ||
-        (err = wait_until_alone(vm, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_transfer_pin(transfer, vm->node, KMR_CTL_TRANSFER_RETURNING));
+    TRY(wait_until_alone(vm));
     kmr_ctl_operation_hold_signals(true);
     if (!release->live_xml) {
         puts("Shutting the guest down");
-        err = kmr_ctl_transfer_store(transfer, ret_error);
-        return err ? err : kmr_ctl_transfer_back_stop(transfer->vm, ret_error);
+        TRY(kmr_ctl_transfer_store(transfer));
+        return kmr_ctl_transfer_back_stop(transfer->vm);
     }
-    if ((err = reset_migration(transfer->vm, ret_error))) {
-        return err;
-    }
+    TRY(reset_migration(transfer->vm));
     if (!release->migrates) {
         puts("Saving the guest's memory");
-        return kmr_ctl_transfer_save(transfer, release->live_xml, ret_error);
+        return kmr_ctl_transfer_save(transfer, release->live_xml);
     }
     puts("Copying the memory of the running guest");
     err = kmr_ctl_transfer_save_live(transfer, release->live_xml, on_migrated,
-                                     release, ret_error);
+                                     release);
     if (!err) {
         kmr_ctl_transfer_back_resume(transfer, vm);
     }
@@ -409,30 +382,25 @@ static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
 }
 
 /* A clean stop leaves a second current replica, which must never boot again. */
-static int outdate_others(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err outdate_others(const struct kmr_ctl_vm *vm)
 {
     for (unsigned i = 0; i < vm->replica_count; i++) {
         if (vm->replicas[i].current &&
             strcmp(vm->replicas[i].node, vm->node) != 0) {
-            return kmr_ctl_vm_choose_replica(vm, ret_error);
+            return kmr_ctl_vm_choose_replica(vm);
         }
     }
     return 0;
 }
 
-static int give_back(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err give_back(struct kmr_ctl_operation *op)
 {
     struct release *release = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
     const char *name = kmr_ctl_domain_name(vm->name);
-    int err =
-        release->done
-            ? kmr_ctl_virtual_domain_end(vm->name, ret_error)
-            : kmr_ctl_transfer_back_finish(op, &release->transfer, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(release->done ? kmr_ctl_virtual_domain_end(vm->name)
+                      : kmr_ctl_transfer_back_finish(op, &release->transfer));
     printf("%s is a plain libvirt domain on %s.\n", name, vm->node);
     for (unsigned i = 0; i < vm->replica_count; i++) {
         const struct kmr_ctl_replica *other = &vm->replicas[i];
@@ -447,7 +415,7 @@ static int give_back(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct release *release = op->state;
     struct kmr_ctl_transfer *transfer = &release->transfer;
@@ -456,34 +424,36 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (release->done) {
-        return give_back(op, ret_error);
+        return give_back(op);
     }
-    if (transfer->running &&
-        (err = kmr_ctl_undo_space_reserve(vm->name, 0, ret_error))) {
+    if (transfer->running && (err = kmr_ctl_undo_space_reserve(vm->name, 0))) {
         return err;
     }
-    err = kmr_ctl_virtual_domain_begin(vm, transfer, vm->definition->xml,
-                                       ret_error);
+    err = kmr_ctl_virtual_domain_begin(vm, transfer, vm->definition->xml);
     if (!err && transfer->running) {
-        err = stop_guest(release, vm, ret_error);
+        err = stop_guest(release, vm);
     } else if (!err) {
         err = vm->has_resource
                   ? kmr_ctl_transfer_pin(transfer, vm->node,
-                                         KMR_CTL_TRANSFER_RETURNING, ret_error)
+                                         KMR_CTL_TRANSFER_RETURNING)
                   : 0;
-        err = err ? err : kmr_ctl_nvram_fetch(vm, ret_error);
-        err = err ? err : outdate_others(vm, ret_error);
+        err = err ? err : kmr_ctl_nvram_fetch(vm);
+        err = err ? err : outdate_others(vm);
     }
     /* Unless the guest is saved, the cluster may protect it again. */
-    if (err && kmr_ctl_local_domain_get(vm->name, &domain, NULL) == 0 &&
+    if (err && QUIETLY(kmr_ctl_local_domain_get(vm->name, &domain)) == 0 &&
         (domain.state == KMR_CTL_RUN_RUNNING ||
          !kmr_saved_state_exists(vm->name))) {
-        op->unfinished = vm->has_resource
-                             ? kmr_ctl_virtual_domain_end(vm->name, NULL) != 0
-                             : transfer->virtual_domain;
-        kmr_ctl_transfer_end(transfer, NULL);
+        op->unfinished =
+            vm->has_resource
+                ? QUIETLY(kmr_ctl_virtual_domain_end(vm->name)) != 0
+                : transfer->virtual_domain;
+        QUIETLY(kmr_ctl_transfer_end(transfer));
     }
-    return err ? err : give_back(op, ret_error);
+    if (err) {
+        return err;
+    }
+    return give_back(op);
 }
 
 static void clear(void *state)

@@ -4,6 +4,7 @@
 
 /* The steps of `kemarictl release` that `adopt` shares. They follow error.h. */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/transfer.h"
@@ -12,14 +13,13 @@
  * Begins the phase `check`. It reads this node's transfer and domain, and sets
  * `op->resuming` to whether there is such a transfer.
  */
-int kmr_ctl_release_open(struct kmr_ctl_operation *op,
-                         struct kmr_ctl_transfer *transfer,
-                         struct kmr_ctl_local_domain *ret_domain,
-                         char **ret_error);
+kmr_err kmr_ctl_release_open(struct kmr_ctl_operation *op,
+                             struct kmr_ctl_transfer *transfer,
+                             struct kmr_ctl_local_domain *ret_domain);
 
 /*
  * Refuses a VM that has a second site, which would not learn of the transfer.
  */
-int kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm);
 
 #endif

@@ -24,54 +24,52 @@
 #define STOP_TIMEOUT_MS 600000u
 #define CLOSE_TIMEOUT_MS 5000u
 
-int kmr_ctl_transfer_back_stop(const char *vm, char **ret_error)
+kmr_err kmr_ctl_transfer_back_stop(const char *vm)
 {
-    int err = kmr_ctl_vm_resource_enable(vm, false, ret_error);
+    int err = kmr_ctl_vm_resource_enable(vm, false);
 
     if (err == -ENOENT) {
-        g_clear_pointer(ret_error, g_free);
         return 0;
     }
-    return err ? err
-               : kmr_ctl_vm_resource_wait(vm, false, STOP_TIMEOUT_MS,
-                                          ret_error);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_vm_resource_wait(vm, false, STOP_TIMEOUT_MS);
 }
 
 /*
  * Loads the saved state into a new QEMU, which stays paused. If that `maps` the
  * RAM of a split state, the room for a joined one remains reserved.
  */
-static int restore(struct kmr_ctl_transfer *transfer, bool maps,
-                   char **ret_error)
+static kmr_err restore(struct kmr_ctl_transfer *transfer, bool maps)
 {
     g_autofree char *file = kmr_saved_state_path(transfer->vm), *error = NULL;
-    int err = kmr_ctl_transfer_save_check(transfer, ret_error);
+    int err = kmr_ctl_transfer_save_check(transfer);
     struct stat status = { 0 };
 
-    if (!err && !maps &&
-        !(err = kmr_ctl_transfer_live_join(transfer, ret_error))) {
+    if (!err && !maps && !(err = kmr_ctl_transfer_live_join(transfer))) {
         kmr_ctl_undo_space_free(transfer->vm);
     }
-    if (err || (err = kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL,
-                                                         ret_error))) {
+    if (err) {
         return err;
     }
+    TRY(kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL));
     puts("Restoring the guest in libvirt");
     stat(file, &status);
-    err =
-        kmr_ctl_local_domain_run_sized(KMR_ARGV("restore", "--paused", file),
-                                       NULL, (uint64_t)status.st_size, &error);
+    err = CATCH(&error,
+                kmr_ctl_local_domain_run_sized(KMR_ARGV("restore", "--paused",
+                                                        file),
+                                               NULL, (uint64_t)status.st_size));
     if (err) {
-        kmr_ctl_transfer_save_renew(transfer, NULL);
-        kmr_ctl_error_set(ret_error, err,
-                          "%s; to boot from the disks instead, delete %s",
-                          error, file);
+        QUIETLY(kmr_ctl_transfer_save_renew(transfer));
+        err = kmr_ctl_fail(err, "%s; to boot from the disks instead, delete %s",
+                           error, file);
     }
     return err;
 }
 
-static int define(const struct kmr_ctl_transfer *transfer,
-                  const struct kmr_ctl_local_domain *domain, char **ret_error)
+static kmr_err define(const struct kmr_ctl_transfer *transfer,
+                      const struct kmr_ctl_local_domain *domain)
 {
     int err = 0;
 
@@ -80,53 +78,51 @@ static int define(const struct kmr_ctl_transfer *transfer,
         (!transfer->transient || domain->state == KMR_CTL_RUN_OFF)) {
         puts("Defining the domain in libvirt");
         err = kmr_ctl_local_domain_run(KMR_ARGV("define", "/dev/stdin"),
-                                       transfer->libvirt_xml, ret_error);
+                                       transfer->libvirt_xml);
     }
     if (!err && transfer->autostart) {
-        err = kmr_ctl_local_domain_run(KMR_ARGV("autostart", transfer->vm),
-                                       NULL, ret_error);
+        err =
+            kmr_ctl_local_domain_run(KMR_ARGV("autostart", transfer->vm), NULL);
     }
     return err;
 }
 
-static int start_in_libvirt(const struct kmr_ctl_vm *view,
-                            struct kmr_ctl_transfer *transfer, bool maps,
-                            char **ret_error)
+static kmr_err start_in_libvirt(const struct kmr_ctl_vm *view,
+                                struct kmr_ctl_transfer *transfer, bool maps)
 {
     const char *vm = transfer->vm;
     struct kmr_ctl_local_domain domain;
-    int err = kmr_ctl_local_domain_get(vm, &domain, ret_error);
+    int err = kmr_ctl_local_domain_get(vm, &domain);
 
     if (!err && domain.state == KMR_CTL_RUN_OFF) {
-        err = kmr_ctl_transfer_tpm_give_back(transfer, ret_error);
+        err = kmr_ctl_transfer_tpm_give_back(transfer);
     }
     if (!err && domain.state == KMR_CTL_RUN_OFF && kmr_saved_state_exists(vm)) {
-        err = restore(transfer, maps, ret_error);
+        err = restore(transfer, maps);
         domain.state = KMR_CTL_RUN_RESTORED;
     }
     if (err) {
         return err;
     }
     kmr_ctl_undo_space_free(vm);
-    if ((err = kmr_ctl_transfer_save_resume(vm, domain.state, ret_error)) ||
-        (err = define(transfer, &domain, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_transfer_save_resume(vm, domain.state));
+    TRY(define(transfer, &domain));
     if (transfer->virtual_domain) {
         /* Only Pacemaker knows whether the guest runs elsewhere by now. */
-        return kmr_ctl_virtual_domain_prepare(
-            view, transfer,
-            transfer->running || domain.state != KMR_CTL_RUN_OFF, ret_error);
+        return kmr_ctl_virtual_domain_prepare(view, transfer,
+                                              transfer->running ||
+                                                  domain.state !=
+                                                      KMR_CTL_RUN_OFF);
     }
     if (domain.state == KMR_CTL_RUN_OFF && transfer->running) {
         puts("Booting the guest in libvirt");
-        err = kmr_ctl_local_domain_run(KMR_ARGV("start", vm), NULL, ret_error);
+        err = kmr_ctl_local_domain_run(KMR_ARGV("start", vm), NULL);
     }
     return err;
 }
 
-static int leave_cluster(struct kmr_ctl_operation *op,
-                         struct kmr_ctl_transfer *transfer, char **ret_error)
+static kmr_err leave_cluster(struct kmr_ctl_operation *op,
+                             struct kmr_ctl_transfer *transfer)
 {
     const char *vm = transfer->vm;
     enum kmr_ctl_transfer_step first = kmr_ctl_transfer_is_pinned(transfer)
@@ -139,49 +135,41 @@ static int leave_cluster(struct kmr_ctl_operation *op,
     kmr_ctl_operation_hold_signals(true);
     op->unfinished = true;
     /* From now on, kemarid does not begin to restore the saved state. */
-    if ((err = kmr_ctl_transfer_enter(transfer, first, ret_error)) ||
-        (err = kmr_ctl_local_domain_get(vm, &domain, ret_error))) {
-        return err;
-    }
-    if (domain.managed && (kmr_ctl_vm_resource_get(vm, &resource, NULL) != 0 ||
-                           resource.enabled)) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "kemarid has started %s meanwhile", vm);
+    TRY(kmr_ctl_transfer_enter(transfer, first));
+    TRY(kmr_ctl_local_domain_get(vm, &domain));
+    if (domain.managed &&
+        (QUIETLY(kmr_ctl_vm_resource_get(vm, &resource)) != 0 ||
+         resource.enabled)) {
+        return kmr_ctl_fail(-EBUSY, "kemarid has started %s meanwhile", vm);
     }
     if (!domain.managed && domain.state == KMR_CTL_RUN_HALTED &&
-        (err = kmr_ctl_transfer_live_abandon(vm, ret_error))) {
+        (err = kmr_ctl_transfer_live_abandon(vm))) {
         return err;
     }
     puts("Stopping the resource");
-    if ((err = kmr_ctl_transfer_back_stop(vm, ret_error)) ||
-        (err = kmr_ctl_transfer_reserved_release(transfer, ret_error)) ||
-        (err = start_in_libvirt(&op->vm, transfer, false, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_transfer_back_stop(vm));
+    TRY(kmr_ctl_transfer_reserved_release(transfer));
+    TRY(start_in_libvirt(&op->vm, transfer, false));
     kmr_ctl_transfer_tpm_end(transfer);
     puts("Removing the VM from the cluster");
     /* The pin is deleted with the resource. */
-    if ((err = kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_REMOVING,
-                                      ret_error)) ||
-        (err = kmr_ctl_vm_resource_delete(vm, ret_error)) ||
-        (err = kmr_ctl_definition_remove(vm, ret_error)) ||
-        (err = kmr_ctl_virtual_domain_end(vm, ret_error)) ||
-        (err = kmr_ctl_transfer_end(transfer, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_REMOVING));
+    TRY(kmr_ctl_vm_resource_delete(vm));
+    TRY(kmr_ctl_definition_remove(vm));
+    TRY(kmr_ctl_virtual_domain_end(vm));
+    TRY(kmr_ctl_transfer_end(transfer));
     op->unfinished = false;
     return 0;
 }
 
-int kmr_ctl_transfer_back_finish(struct kmr_ctl_operation *op,
-                                 struct kmr_ctl_transfer *transfer,
-                                 char **ret_error)
+kmr_err kmr_ctl_transfer_back_finish(struct kmr_ctl_operation *op,
+                                     struct kmr_ctl_transfer *transfer)
 {
     const char *vm = transfer->vm;
-    int err = leave_cluster(op, transfer, ret_error);
+    int err = leave_cluster(op, transfer);
 
     return err && kmr_saved_state_exists(vm)
-               ? kmr_ctl_error_prefix(ret_error, err,
+               ? kmr_ctl_error_prefix(err,
                                       "%s is PAUSED, and its memory is saved: ",
                                       vm)
                : err;
@@ -193,7 +181,7 @@ static bool wait_until_closed(struct kmr_ctl_vm *vm)
     struct kmr_ctl_wait wait = { .timeout_ms = CLOSE_TIMEOUT_MS,
                                  .interval_ms = 10 };
 
-    while (kmr_ctl_wait_next(&wait) && kmr_ctl_vm_refresh(vm, NULL) == 0) {
+    while (kmr_ctl_wait_next(&wait) && QUIETLY(kmr_ctl_vm_refresh(vm)) == 0) {
         const struct kmr_ctl_replica *replica =
             kmr_ctl_vm_replica(vm, vm->node);
         const char *phase = vm->pair->local.phase;
@@ -212,10 +200,10 @@ void kmr_ctl_transfer_back_resume(struct kmr_ctl_transfer *transfer,
 {
     g_autofree char *error = NULL;
 
-    if (kmr_ctl_vm_resource_enable(vm->name, false, &error) == 0 &&
+    if (CATCH(&error, kmr_ctl_vm_resource_enable(vm->name, false)) == 0 &&
         wait_until_closed(vm) &&
-        kmr_ctl_transfer_reserved_release(transfer, &error) == 0) {
-        start_in_libvirt(vm, transfer, true, &error);
+        CATCH(&error, kmr_ctl_transfer_reserved_release(transfer)) == 0) {
+        CATCH(&error, start_in_libvirt(vm, transfer, true));
     }
     if (error) {
         puts("That has failed; trying again when the resource has stopped");

@@ -7,11 +7,12 @@
  * The functions follow error.h.
  */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/transfer.h"
 
 /* Disables the VM's resource, if it has one, and waits for its stop. */
-int kmr_ctl_transfer_back_stop(const char *vm, char **ret_error);
+kmr_err kmr_ctl_transfer_back_stop(const char *vm);
 
 /*
  * Resumes a guest that has migrated live, without waiting for Pacemaker's stop,
@@ -27,8 +28,7 @@ void kmr_ctl_transfer_back_resume(struct kmr_ctl_transfer *transfer,
  * Pacemaker. It fails while an enabled resource runs the guest. It prints its
  * progress, and may be repeated.
  */
-int kmr_ctl_transfer_back_finish(struct kmr_ctl_operation *op,
-                                 struct kmr_ctl_transfer *transfer,
-                                 char **ret_error);
+kmr_err kmr_ctl_transfer_back_finish(struct kmr_ctl_operation *op,
+                                     struct kmr_ctl_transfer *transfer);
 
 #endif

@@ -93,8 +93,7 @@ static bool needs_one_pass(const struct kmr_ctl_transfer *transfer,
            !kmr_xml_prop_is(xmlDocGetRootElement(live), "type", "kvm");
 }
 
-static int start_migration(const char *vm, bool one_pass, int pipe_fd,
-                           char **ret_error)
+static kmr_err start_migration(const char *vm, bool one_pass, int pipe_fd)
 {
     const char *const commands[] = {
         one_pass ? "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
@@ -110,7 +109,7 @@ static int start_migration(const char *vm, bool one_pass, int pipe_fd,
     g_autofree char *path =
         g_strdup_printf("/proc/%d/fd/%d", (int)getpid(), pipe_fd);
     g_autofree char *domain = NULL;
-    int err = kmr_ctl_program_virsh_domain(vm, &domain, ret_error);
+    int err = kmr_ctl_program_virsh_domain(vm, &domain);
 
     err = err ? err
               : kmr_ctl_program_run(KMR_ARGV("sh", "-c", "exec \"$@\" 3>\"$0\"",
@@ -119,9 +118,9 @@ static int start_migration(const char *vm, bool one_pass, int pipe_fd,
                                              "qemu-monitor-command",
                                              "--pass-fds=3", domain, "getfd",
                                              "{\"fdname\": \"kemari\"}"),
-                                    NULL, TIMEOUT_MS, NULL, ret_error);
+                                    NULL, TIMEOUT_MS, NULL);
     for (size_t i = 0; !err && i < G_N_ELEMENTS(commands); i++) {
-        err = kmr_ctl_local_domain_qmp(vm, commands[i], NULL, ret_error);
+        err = kmr_ctl_local_domain_qmp(vm, commands[i], NULL);
     }
     return err ? -EIO : 0;
 }
@@ -163,28 +162,26 @@ static ssize_t read_source(void *cookie, char *data, size_t size)
 }
 
 /* The stream also ends if QEMU fails while it saves the devices. */
-static int check_completed(const char *vm, bool one_pass, char **ret_error)
+static kmr_err check_completed(const char *vm, bool one_pass)
 {
     json_auto_t *info = NULL;
-    int err = kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-migrate"), &info,
-                                       ret_error);
+    int err = kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-migrate"), &info);
 
     if (one_pass && kmr_ctl_json_int(json_object_get(info, "ram"),
                                      "dirty-sync-count") > 2) {
-        return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                 "this QEMU can lose pages without KVM");
+        return kmr_ctl_fail(-ENOTSUP, "this QEMU can lose pages without KVM");
     }
     return err || kmr_ctl_json_is(info, "status", "completed")
                ? err
-               : kmr_ctl_error_set(ret_error, -EIO, "its status is '%s' %s",
-                                   kmr_ctl_json_str(info, "status"),
-                                   kmr_ctl_json_str(info, "error-desc"));
+               : kmr_ctl_fail(-EIO, "its status is '%s' %s",
+                              kmr_ctl_json_str(info, "status"),
+                              kmr_ctl_json_str(info, "error-desc"));
 }
 
 /* Fills the RAM and the output of `stream`. Closing the pipe cancels. */
-static int migrate(const char *vm, bool one_pass,
-                   struct kmr_ctl_ram_stream stream,
-                   const struct kmr_ctl_ram_holder *holder, char **ret_error)
+static kmr_err migrate(const char *vm, bool one_pass,
+                       struct kmr_ctl_ram_stream stream,
+                       const struct kmr_ctl_ram_holder *holder)
 {
     struct source source = { .bytes_max = PASSES_MAX * stream.ram_bytes };
     g_autofree char *buffer = g_malloc(PIPE_BYTES);
@@ -194,29 +191,27 @@ static int migrate(const char *vm, bool one_pass,
     int ends[2], err, split = 0;
 
     if (!in || pipe2(ends, O_CLOEXEC) != 0) {
-        return kmr_ctl_error_set(ret_error, -EIO, "cannot create a pipe: %s",
-                                 strerror(errno));
+        return kmr_ctl_fail(-EIO, "cannot create a pipe: %s", strerror(errno));
     }
     source.fd = ends[0];
     stream.in = in;
     fcntl(source.fd, F_SETPIPE_SZ, PIPE_BYTES);
     setvbuf(in, buffer, _IOFBF, PIPE_BYTES);
-    err = start_migration(vm, one_pass, ends[1], ret_error);
+    err = start_migration(vm, one_pass, ends[1]);
     close(ends[1]);
     if (!err) {
         split = kmr_ctl_ram_stream_split(&stream, holder);
     }
     close(source.fd);
     if (!err && feof(in)) {
-        err = check_completed(vm, one_pass, ret_error);
+        err = check_completed(vm, one_pass);
     }
-    return err || !split
-               ? err
-               : kmr_ctl_error_set(ret_error, split, "%s",
-                                   source.failure ? source.failure
-                                   : split == -EBADMSG
-                                       ? "its stream has an unknown format"
-                                       : strerror(-split));
+    return err || !split ? err
+                         : kmr_ctl_fail(split, "%s",
+                                        source.failure ? source.failure
+                                        : split == -EBADMSG
+                                            ? "its stream has an unknown format"
+                                            : strerror(-split));
 }
 
 /* ---- The split state ---- */
@@ -281,8 +276,8 @@ static void set_oom_score(int score)
 }
 
 /* Migrates the guest into `ram_fd` and the file `path`. */
-static int receive(struct kmr_ctl_transfer *transfer, xmlDoc *live, int ram_fd,
-                   const char *path, char **ret_error)
+static kmr_err receive(struct kmr_ctl_transfer *transfer, xmlDoc *live,
+                       int ram_fd, const char *path)
 {
     g_autoptr(FILE) file = create_file(path);
     g_autofree char *error = NULL;
@@ -294,32 +289,28 @@ static int receive(struct kmr_ctl_transfer *transfer, xmlDoc *live, int ram_fd,
 
     if (!file || !(stream.ram = map_new_ram(ram_fd, stream.ram_bytes)) ||
         !(split = new_evidence(file, stream.ram_bytes))) {
-        return kmr_ctl_error_set(ret_error, -EIO,
-                                 "cannot create %s or its memory: %s", path,
-                                 strerror(errno));
+        return kmr_ctl_fail(-EIO, "cannot create %s or its memory: %s", path,
+                            strerror(errno));
     }
     json_object_set_new(transfer->evidence, "split", split);
-    if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
-        (err = kmr_ctl_transfer_xml_write_head(transfer->vm, live, file,
-                                               ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_transfer_store(transfer));
+    TRY(kmr_ctl_transfer_xml_write_head(transfer->vm, live, file));
     holder = holder_in(split);
     kmr_memory_use_announce(getpid());
     /* If the host runs out of memory, the copy must die and not a guest. */
     set_oom_score(KMR_PROC_OOM_FIRST);
-    err = migrate(transfer->vm, needs_one_pass(transfer, live), stream, &holder,
-                  &error);
+    err = CATCH(&error, migrate(transfer->vm, needs_one_pass(transfer, live),
+                                stream, &holder));
     set_oom_score(0);
-    return err ? kmr_ctl_error_set(ret_error, err,
-                                   "the live migration of %s has failed: %s; "
-                                   "to pause the guest instead, add --save",
-                                   transfer->vm, g_strchomp(error))
+    return err ? kmr_ctl_fail(err,
+                              "the live migration of %s has failed: %s; "
+                              "to pause the guest instead, add --save",
+                              transfer->vm, g_strchomp(error))
                : 0;
 }
 
-static int commit(const struct kmr_ctl_transfer *transfer, int ram_fd,
-                  const char *scratch, char **ret_error)
+static kmr_err commit(const struct kmr_ctl_transfer *transfer, int ram_fd,
+                      const char *scratch)
 {
     const char *vm = transfer->vm;
     const json_t *split = json_object_get(transfer->evidence, "split");
@@ -333,15 +324,14 @@ static int commit(const struct kmr_ctl_transfer *transfer, int ram_fd,
 
     if (err || (err = kmr_proc_of_domain(NULL, vm, NULL, &qemu)) ||
         (err = kmr_ctl_ram_holder_start(&holder, ram_fd, path, &qemu))) {
-        return kmr_ctl_error_set(ret_error, err,
-                                 "cannot keep the memory of %s: %s", vm,
-                                 strerror(-err));
+        return kmr_ctl_fail(err, "cannot keep the memory of %s: %s", vm,
+                            strerror(-err));
     }
     while (kmr_ctl_wait_next(&wait) && kmr_proc_alive(&qemu) == 1) {
         continue; /* libvirt would poll only every 200 ms. */
     }
     /* This awaits libvirt's cleanup. It fails if that is done already. */
-    kmr_ctl_local_domain_run(KMR_ARGV("destroy", vm), NULL, NULL);
+    QUIETLY(kmr_ctl_local_domain_run(KMR_ARGV("destroy", vm), NULL));
     return 0;
 }
 
@@ -350,9 +340,9 @@ static bool maps_tmpfs(const char *emulator)
 {
     g_autofree char *help = NULL;
 
-    return kmr_ctl_program_run(KMR_ARGV(emulator, "-device",
-                                        "kemari-memory,help"),
-                               NULL, TIMEOUT_MS, &help, NULL) == 0 &&
+    return QUIETLY(kmr_ctl_program_run(KMR_ARGV(emulator, "-device",
+                                                "kemari-memory,help"),
+                                       NULL, TIMEOUT_MS, &help)) == 0 &&
            strstr(help, "ram-dir");
 }
 
@@ -380,38 +370,35 @@ static bool next_qemu_maps_tmpfs(const struct kmr_ctl_transfer *transfer,
     return releases.count != 0;
 }
 
-int kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer, xmlDoc *live,
-                               kmr_ctl_transfer_live_cb cb, void *user,
-                               char **ret_error)
+kmr_err kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer,
+                                   xmlDoc *live, kmr_ctl_transfer_live_cb cb,
+                                   void *user)
 {
     g_autofree char *scratch = kmr_saved_state_retired_path(transfer->vm);
     int ram_fd = kmr_guest_ram_create(next_qemu_maps_tmpfs(transfer, live));
-    int err = receive(transfer, live, ram_fd, scratch, ret_error);
+    int err = receive(transfer, live, ram_fd, scratch);
 
-    if (err || (err = cb(user, ret_error)) ||
-        (err = commit(transfer, ram_fd, scratch, ret_error))) {
-        kmr_ctl_transfer_live_abandon(transfer->vm, NULL);
+    if (err || (err = cb(user)) || (err = commit(transfer, ram_fd, scratch))) {
+        QUIETLY(kmr_ctl_transfer_live_abandon(transfer->vm));
     }
     close(ram_fd);
     return err;
 }
 
-int kmr_ctl_transfer_live_has_paused(const char *vm, char **ret_error)
+kmr_err kmr_ctl_transfer_live_has_paused(const char *vm)
 {
     json_auto_t *info = NULL;
-    int err =
-        kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-status"), &info, ret_error);
+    int err = kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-status"), &info);
 
     return err ? err : kmr_ctl_json_is(info, "status", "postmigrate");
 }
 
-int kmr_ctl_transfer_live_abandon(const char *vm, char **ret_error)
+kmr_err kmr_ctl_transfer_live_abandon(const char *vm)
 {
-    int paused = kmr_ctl_transfer_live_has_paused(vm, ret_error);
+    int paused = kmr_ctl_transfer_live_has_paused(vm);
 
     return paused <= 0 ? paused
-                       : kmr_ctl_local_domain_run(KMR_ARGV("resume", vm), NULL,
-                                                  ret_error);
+                       : kmr_ctl_local_domain_run(KMR_ARGV("resume", vm), NULL);
 }
 
 /* Returns the evidence "split" if it applies to the saved state, or NULL. */
@@ -470,8 +457,7 @@ static int join(struct kmr_ctl_ram_stream stream, const char *vm,
     return fsync(fileno(out)) == 0 && rename(scratch, path) == 0 ? 0 : -errno;
 }
 
-int kmr_ctl_transfer_live_join(const struct kmr_ctl_transfer *transfer,
-                               char **ret_error)
+kmr_err kmr_ctl_transfer_live_join(const struct kmr_ctl_transfer *transfer)
 {
     g_autofree char *path = kmr_saved_state_path(transfer->vm);
     g_autofree char *scratch = kmr_saved_state_retired_path(transfer->vm);
@@ -495,7 +481,6 @@ int kmr_ctl_transfer_live_join(const struct kmr_ctl_transfer *transfer,
         close(fd);
     }
     unlink(scratch);
-    return err ? kmr_ctl_error_set(ret_error, err, "cannot write %s: %s", path,
-                                   strerror(-err))
+    return err ? kmr_ctl_fail(err, "cannot write %s: %s", path, strerror(-err))
                : 0;
 }

@@ -5,8 +5,8 @@
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/vm/definition.h"
 
-int kmr_ctl_transfer_reserved_release(const struct kmr_ctl_transfer *transfer,
-                                      char **ret_error)
+kmr_err kmr_ctl_transfer_reserved_release(
+    const struct kmr_ctl_transfer *transfer)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
@@ -14,9 +14,8 @@ int kmr_ctl_transfer_reserved_release(const struct kmr_ctl_transfer *transfer,
         return 0;
     }
     /* libvirt's XML is for the next boot, and may name other disks. */
-    kmr_ctl_definition_load(transfer->vm, &definition, NULL);
-    return kmr_ctl_reservation_run("release",
-                                   definition ? definition->xml
-                                              : transfer->libvirt_xml,
-                                   ret_error);
+    QUIETLY(kmr_ctl_definition_load(transfer->vm, &definition));
+    return kmr_ctl_reservation_run("release", definition
+                                                  ? definition->xml
+                                                  : transfer->libvirt_xml);
 }

@@ -4,13 +4,14 @@
 
 /* The steps of `adopt` and `release` for reserved disks. See error.h. */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/transfer.h"
 
 /*
  * Lets plain libvirt write again. Pacemaker must have reported the resource as
  * stopped, because each former owner is then stopped or fenced.
  */
-int kmr_ctl_transfer_reserved_release(const struct kmr_ctl_transfer *transfer,
-                                      char **ret_error);
+kmr_err kmr_ctl_transfer_reserved_release(
+    const struct kmr_ctl_transfer *transfer);
 
 #endif

@@ -24,7 +24,7 @@ static json_t *get_property(const char *vm, const char *alias, const char *name)
                         "\"/machine/peripheral/%s\", \"property\": \"%s\"}}",
                         alias, name);
 
-    kmr_ctl_local_domain_qmp(vm, command, &value, NULL);
+    QUIETLY(kmr_ctl_local_domain_qmp(vm, command, &value));
     return value;
 }
 
@@ -45,8 +45,8 @@ static off_t file_bytes(const char *name, const char *search)
     return 0;
 }
 
-static int check_device(const char *vm, const char *alias, const char *search,
-                        char **ret_error)
+static kmr_err check_device(const char *vm, const char *alias,
+                            const char *search)
 {
     json_auto_t *size = get_property(vm, alias, "romsize");
     json_auto_t *file = get_property(vm, alias, "romfile");
@@ -60,27 +60,25 @@ static int check_device(const char *vm, const char *alias, const char *search,
     /* QEMU rounds the size up to a power of two. */
     bytes = file_bytes(name, search);
     if (bytes <= rom_bytes / 2 || bytes > rom_bytes) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE, "the ROM %s has changed since the guest booted",
-            name);
+        return kmr_ctl_fail(-ESTALE,
+                            "the ROM %s has changed since the guest booted",
+                            name);
     }
     return 0;
 }
 
-int kmr_ctl_transfer_roms_check(const char *vm, char **ret_error)
+kmr_err kmr_ctl_transfer_roms_check(const char *vm)
 {
     g_autofree char *emulator = NULL, *search = NULL;
     xmlNode *devices;
     xmlDoc *doc;
-    int err = kmr_ctl_local_domain_full_xml(vm, &doc, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_local_domain_full_xml(vm, &doc));
     devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
     emulator = kmr_xml_text(kmr_xml_child(devices, "emulator"));
     if (kmr_ctl_program_run(KMR_ARGV(emulator ? emulator : "", "-L", "help"),
-                            NULL, TIMEOUT_MS, &search, ret_error) != 0) {
+                            NULL, TIMEOUT_MS, &search) != 0) {
         err = -EIO;
     }
     for (xmlNode *n = xmlFirstElementChild(devices); n && !err;
@@ -90,7 +88,7 @@ int kmr_ctl_transfer_roms_check(const char *vm, char **ret_error)
         if ((kmr_xml_is(n, "interface") || kmr_xml_is(n, "video")) &&
             kmr_xml_prop(kmr_xml_child(n, "alias"), "name", alias,
                          sizeof(alias))) {
-            err = check_device(vm, alias, search, ret_error);
+            err = check_device(vm, alias, search);
         }
     }
     xmlFreeDoc(doc);

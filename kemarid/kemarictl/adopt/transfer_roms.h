@@ -8,10 +8,12 @@
  * guest's own emulator may be able to restore it, so it must not be saved.
  */
 
+#include "kemarictl/util/error.h"
+
 /*
  * Compares the ROMs of the running domain `vm` with their files. The call
  * blocks. Returns 0, or -errno and a message to g_free().
  */
-int kmr_ctl_transfer_roms_check(const char *vm, char **ret_error);
+kmr_err kmr_ctl_transfer_roms_check(const char *vm);
 
 #endif

@@ -79,7 +79,7 @@ static uint64_t state_bytes(xmlDoc *live)
     return ram + ram / PAGE_BYTES_PER_HEADER_BYTE + (DEVICES_MIB << 20);
 }
 
-int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error)
+kmr_err kmr_ctl_transfer_save_check_domain(xmlDoc *live)
 {
     /* While a split state is joined, the devices' state exists twice. */
     uint64_t needed_mib =
@@ -91,20 +91,20 @@ int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error)
     /* See docs/develop/qemu-bugs.md. */
     if (kmr_xml_find(xmlDocGetRootElement(live),
                      "devices/video/model[@type='virtio'][@heads > 1]")) {
-        return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                 "QEMU cannot reliably restore virtio video "
-                                 "with several heads");
+        return kmr_ctl_fail(-ENOTSUP,
+                            "QEMU cannot reliably restore virtio video "
+                            "with several heads");
     }
     statvfs(KMR_SAVED_STATE_DIR, &fs);
     free_mib = (uint64_t)fs.f_bavail * fs.f_frsize >> 20;
     if (free_mib < needed_mib) {
-        return kmr_ctl_error_set(ret_error, -ENOSPC,
-                                 "saving the guest's memory needs %" PRIu64
-                                 " MiB in " KMR_SAVED_STATE_DIR ", and %" PRIu64
-                                 " MiB are free",
-                                 needed_mib, free_mib);
+        return kmr_ctl_fail(-ENOSPC,
+                            "saving the guest's memory needs %" PRIu64
+                            " MiB in " KMR_SAVED_STATE_DIR ", and %" PRIu64
+                            " MiB are free",
+                            needed_mib, free_mib);
     }
-    return kmr_ctl_transfer_roms_check(vm, ret_error);
+    return kmr_ctl_transfer_roms_check(vm);
 }
 
 /* ---- The evidence ---- */
@@ -229,8 +229,7 @@ static char *find_objection(const struct kmr_ctl_transfer *transfer,
     return NULL;
 }
 
-int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,
-                                char **ret_error)
+kmr_err kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer)
 {
     g_autofree char *file = kmr_saved_state_path(transfer->vm);
     g_autofree char *objection = kmr_saved_state_exists(transfer->vm)
@@ -238,21 +237,20 @@ int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,
                                      : NULL;
 
     return objection
-               ? kmr_ctl_error_set(ret_error, -ESTALE,
-                                   "the saved memory of %s cannot be used: %s; "
-                                   "to boot from the disks instead, delete %s",
-                                   transfer->vm, objection, file)
+               ? kmr_ctl_fail(-ESTALE,
+                              "the saved memory of %s cannot be used: %s; "
+                              "to boot from the disks instead, delete %s",
+                              transfer->vm, objection, file)
                : 0;
 }
 
-int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
-                                char **ret_error)
+kmr_err kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer)
 {
     if (json_object_get(transfer->evidence, "log_bytes")) {
         json_object_set_new(transfer->evidence, "log_bytes",
                             log_length(transfer->vm));
     }
-    return kmr_ctl_transfer_store(transfer, ret_error);
+    return kmr_ctl_transfer_store(transfer);
 }
 
 /* ---- Saving and resuming ---- */
@@ -276,46 +274,41 @@ static void show_size(void *data)
     kmr_timer_start(&file->timer, PROGRESS_MS, show_size, file);
 }
 
-static int save_paused(const struct kmr_ctl_transfer *transfer, const char *xml,
-                       uint64_t bytes, char **ret_error)
+static kmr_err save_paused(const struct kmr_ctl_transfer *transfer,
+                           const char *xml, uint64_t bytes)
 {
     g_autofree char *file = kmr_saved_state_path(transfer->vm);
     struct growing_file growing = { .path = file, .bytes_max = bytes };
-    int err = kmr_ctl_transfer_store(transfer, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_transfer_store(transfer));
     kmr_timer_start(&growing.timer, PROGRESS_MS, show_size, &growing);
     err = kmr_ctl_local_domain_run_sized(KMR_ARGV("save", transfer->vm, file,
                                                   xml ? "--xml=/dev/stdin"
                                                       : NULL),
-                                         xml, bytes, ret_error);
+                                         xml, bytes);
     kmr_timer_stop(&growing.timer);
     return err;
 }
 
 /* With `cb`, the save is a live migration. */
-static int save(struct kmr_ctl_transfer *transfer, const char *xml,
-                kmr_ctl_transfer_live_cb cb, void *user, char **ret_error)
+static kmr_err save(struct kmr_ctl_transfer *transfer, const char *xml,
+                    kmr_ctl_transfer_live_cb cb, void *user)
 {
     xmlDoc *live;
-    int err = kmr_ctl_local_domain_xml(transfer->vm, true, &live, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_local_domain_xml(transfer->vm, true, &live));
     json_decref(transfer->evidence);
     transfer->evidence = collect_evidence(transfer->vm, live);
     /* A stock QEMU can get the guest back only from a complete state. */
-    err = cb ? kmr_ctl_undo_space_reserve(transfer->vm, state_bytes(live),
-                                          ret_error)
-             : save_paused(transfer, xml, state_bytes(live), ret_error);
+    err = cb ? kmr_ctl_undo_space_reserve(transfer->vm, state_bytes(live))
+             : save_paused(transfer, xml, state_bytes(live));
     if (!err && cb) {
         g_autoptr(xmlDoc) other = xml ? kmr_xml_parse(xml, strlen(xml)) : NULL;
 
         err = kmr_ctl_transfer_live_save(transfer, other ? other : live, cb,
-                                         user, ret_error);
+                                         user);
     }
     xmlFreeDoc(live);
     if (err) {
@@ -324,59 +317,57 @@ static int save(struct kmr_ctl_transfer *transfer, const char *xml,
     json_object_set_new(transfer->evidence, "after",
                         take_stamps(
                             json_object_get(transfer->evidence, "before")));
-    return kmr_ctl_transfer_store(transfer, ret_error);
+    return kmr_ctl_transfer_store(transfer);
 }
 
-int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
-                          char **ret_error)
+kmr_err kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer,
+                              const char *xml)
 {
-    return save(transfer, xml, NULL, NULL, ret_error);
+    return save(transfer, xml, NULL, NULL);
 }
 
-int kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
-                               const char *xml, kmr_ctl_transfer_live_cb cb,
-                               void *user, char **ret_error)
+kmr_err kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
+                                   const char *xml, kmr_ctl_transfer_live_cb cb,
+                                   void *user)
 {
-    return save(transfer, xml, cb, user, ret_error);
+    return save(transfer, xml, cb, user);
 }
 
-int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
-                                 char **ret_error)
+kmr_err kmr_ctl_transfer_save_resume(const char *vm,
+                                     enum kmr_ctl_run_state state)
 {
     int err = kmr_saved_state_retire(vm);
 
     if (err) {
-        return kmr_ctl_error_set(
-            ret_error, err,
+        return kmr_ctl_fail(
+            err,
             "cannot rename the saved memory of %s in " KMR_SAVED_STATE_DIR
             ": %s",
             vm, strerror(-err));
     }
     if (state == KMR_CTL_RUN_HALTED) {
-        return kmr_ctl_transfer_live_abandon(vm, ret_error);
+        return kmr_ctl_transfer_live_abandon(vm);
     }
     return state == KMR_CTL_RUN_RESTORED
-               ? kmr_ctl_local_domain_run(KMR_ARGV("resume", vm), NULL,
-                                          ret_error)
+               ? kmr_ctl_local_domain_run(KMR_ARGV("resume", vm), NULL)
                : 0;
 }
 
 /* ---- Preparing kemarid's restore ---- */
 
-int kmr_ctl_transfer_save_prepare(const char *vm, const char *node,
-                                  char **ret_error)
+kmr_err kmr_ctl_transfer_save_prepare(const char *vm, const char *node)
 {
     struct kmr_ctl_transfer transfer = { .vm = vm };
-    int err = kmr_ctl_transfer_open(&transfer, node, ret_error);
+    int err = kmr_ctl_transfer_open(&transfer, node);
 
     if (!err && kmr_ctl_transfer_goes_back(&transfer)) {
-        err = kmr_ctl_error_set(ret_error, -EBUSY,
-                                "the guest is saved for plain libvirt; run on "
-                                "%s: kemarictl release %s",
-                                node, vm);
+        err = kmr_ctl_fail(-EBUSY,
+                           "the guest is saved for plain libvirt; run on "
+                           "%s: kemarictl release %s",
+                           node, vm);
     }
-    if (!err && !(err = kmr_ctl_transfer_save_check(&transfer, ret_error))) {
-        err = kmr_ctl_transfer_xml_allow_vhost_off(vm, ret_error);
+    if (!err && !(err = kmr_ctl_transfer_save_check(&transfer))) {
+        err = kmr_ctl_transfer_xml_allow_vhost_off(vm);
     }
     kmr_ctl_transfer_clear(&transfer);
     return err;

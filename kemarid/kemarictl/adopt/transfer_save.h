@@ -7,14 +7,14 @@
  * restore that its disks have not changed since. A guest that resumed over
  * newer disks would corrupt them.
  *
- * The functions block, and return 0 or -errno. On failure, `ret_error` receives
- * a message to g_free().
+ * The functions block, and follow error.h.
  */
 
 #include <stdint.h>
 
 #include <libxml/tree.h>
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/transfer.h"
 #include "kemarictl/adopt/transfer_live.h"
@@ -29,37 +29,34 @@ unsigned kmr_ctl_transfer_save_pause_s(xmlDoc *live, bool migrates);
 void kmr_ctl_transfer_save_announce(unsigned pause_s, bool migrates);
 
 /* Checks that there is room to save that domain, and that it could resume. */
-int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error);
+kmr_err kmr_ctl_transfer_save_check_domain(xmlDoc *live);
 
 /*
  * Saves the running guest, which ends its QEMU. Unless it is NULL, `xml`
  * replaces the domain in the saved state. A failed save resumes the guest.
  */
-int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
-                          char **ret_error);
+kmr_err kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer,
+                              const char *xml);
 
 /* Likewise, but the guest runs while its RAM is copied (transfer_live.h). */
-int kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
-                               const char *xml, kmr_ctl_transfer_live_cb cb,
-                               void *user, char **ret_error);
+kmr_err kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
+                                   const char *xml, kmr_ctl_transfer_live_cb cb,
+                                   void *user);
 
 /* Succeeds if there is no saved state, or if it may be restored. */
-int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,
-                                char **ret_error);
+kmr_err kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer);
 
 /*
  * Records that the starts of the domain since the caller's last check have
  * failed before the guest ran, and stores the transfer.
  */
-int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
-                                char **ret_error);
+kmr_err kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer);
 
 /* Retires any saved state, and resumes a guest that a transfer has paused. */
-int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
-                                 char **ret_error);
+kmr_err kmr_ctl_transfer_save_resume(const char *vm,
+                                     enum kmr_ctl_run_state state);
 
 /* Checks the state on this `node`, and prepares it for kemarid's restore. */
-int kmr_ctl_transfer_save_prepare(const char *vm, const char *node,
-                                  char **ret_error);
+kmr_err kmr_ctl_transfer_save_prepare(const char *vm, const char *node);
 
 #endif

@@ -28,39 +28,37 @@ static char *uuid_with_tpm(const struct kmr_ctl_transfer *transfer)
     return uuid;
 }
 
-int kmr_ctl_transfer_tpm_keep(const struct kmr_ctl_transfer *transfer,
-                              char **ret_error)
+kmr_err kmr_ctl_transfer_tpm_keep(const struct kmr_ctl_transfer *transfer)
 {
     g_autofree char *uuid = uuid_with_tpm(transfer);
 
-    return uuid ? kmr_ctl_swtpm_make_spare(uuid, ret_error) : 0;
+    return uuid ? kmr_ctl_swtpm_make_spare(uuid) : 0;
 }
 
 /* The image is erased before the guest runs, so it is never out of date. */
-static int move_state(const char *xml, const char *uuid, char **ret_error)
+static kmr_err move_state(const char *xml, const char *uuid)
 {
     xmlDoc *doc = kmr_xml_parse(xml, strlen(xml));
     const xmlNode *disk = kmr_domxml_tpm_image(xmlDocGetRootElement(doc));
     g_autoptr(GBytes) state = NULL;
-    int err = disk ? kmr_ctl_tpm_image_read(disk, &state, ret_error) : 0;
+    int err = disk ? kmr_ctl_tpm_image_read(disk, &state) : 0;
 
     if (state) {
         puts("Moving the TPM's state to libvirt");
-        err = kmr_ctl_swtpm_write(uuid, state, ret_error);
-        err = err ? err : kmr_ctl_swtpm_make_spare(uuid, ret_error);
-        err = err ? err : kmr_ctl_tpm_image_erase(disk, ret_error);
+        err = kmr_ctl_swtpm_write(uuid, state);
+        err = err ? err : kmr_ctl_swtpm_make_spare(uuid);
+        err = err ? err : kmr_ctl_tpm_image_erase(disk);
     } else if (!err) {
         printf("The TPM state image is empty or missing, so libvirt "
                "uses " KMR_SWTPM_DIR "/%s\n",
                uuid);
-        err = kmr_ctl_swtpm_recover(uuid, ret_error);
+        err = kmr_ctl_swtpm_recover(uuid);
     }
     xmlFreeDoc(doc);
     return err;
 }
 
-int kmr_ctl_transfer_tpm_give_back(const struct kmr_ctl_transfer *transfer,
-                                   char **ret_error)
+kmr_err kmr_ctl_transfer_tpm_give_back(const struct kmr_ctl_transfer *transfer)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     g_autofree char *uuid = uuid_with_tpm(transfer);
@@ -69,13 +67,15 @@ int kmr_ctl_transfer_tpm_give_back(const struct kmr_ctl_transfer *transfer,
     if (!uuid) {
         return 0;
     }
-    err = kmr_ctl_definition_get(transfer->vm, &definition, ret_error);
+    err = kmr_ctl_definition_get(transfer->vm, &definition);
     if (err == -ENOENT) { /* The VM has not entered the cluster, or has left. */
-        g_clear_pointer(ret_error, g_free);
         return 0;
     }
-    err = err ? err : kmr_ctl_swtpm_remove_mark(uuid, ret_error);
-    return err ? err : move_state(definition->xml, uuid, ret_error);
+    if (err) {
+        return err;
+    }
+    TRY(kmr_ctl_swtpm_remove_mark(uuid));
+    return move_state(definition->xml, uuid);
 }
 
 void kmr_ctl_transfer_tpm_end(const struct kmr_ctl_transfer *transfer)

@@ -10,15 +10,14 @@
  * and a message to g_free().
  */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/transfer.h"
 
 /* Copies swtpm's file, which libvirt deletes when an undefined domain stops. */
-int kmr_ctl_transfer_tpm_keep(const struct kmr_ctl_transfer *transfer,
-                              char **ret_error);
+kmr_err kmr_ctl_transfer_tpm_keep(const struct kmr_ctl_transfer *transfer);
 
 /* Moves the state from the image to swtpm's file. No QEMU may be running. */
-int kmr_ctl_transfer_tpm_give_back(const struct kmr_ctl_transfer *transfer,
-                                   char **ret_error);
+kmr_err kmr_ctl_transfer_tpm_give_back(const struct kmr_ctl_transfer *transfer);
 
 /* Deletes the copy, once the transfer has succeeded or is undone. */
 void kmr_ctl_transfer_tpm_end(const struct kmr_ctl_transfer *transfer);

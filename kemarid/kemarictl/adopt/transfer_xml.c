@@ -64,16 +64,13 @@ static int write_xml(int fd, struct head *head, xmlDoc *doc)
 }
 
 /* The cookie makes libvirt restore exactly the CPU features of the guest. */
-static int write_cookie(const char *vm, struct head *head, char **ret_error)
+static kmr_err write_cookie(const char *vm, struct head *head)
 {
     g_autofree char *cookie = NULL;
     xmlNode *root;
     xmlDoc *doc;
-    int err = kmr_ctl_local_domain_full_xml(vm, &doc, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_local_domain_full_xml(vm, &doc));
     root = xmlDocGetRootElement(doc);
     xmlNodeSetName(root, BAD_CAST "cookie");
     kmr_xml_drop_all(root, "@* | *[not(self::cpu[@check='full'])]");
@@ -84,15 +81,12 @@ static int write_cookie(const char *vm, struct head *head, char **ret_error)
     return 0;
 }
 
-int kmr_ctl_transfer_xml_write_head(const char *vm, xmlDoc *live, FILE *out,
-                                    char **ret_error)
+kmr_err kmr_ctl_transfer_xml_write_head(const char *vm, xmlDoc *live, FILE *out)
 {
     g_autofree struct head *head = g_new0(struct head, 1);
-    int err = write_cookie(vm, head, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(write_cookie(vm, head));
     memcpy(head->magic, MAGIC, sizeof(head->magic));
     head->version = HEAD_VERSION;
     head->data_bytes = sizeof(*head) - offsetof(struct head, data);
@@ -100,10 +94,9 @@ int kmr_ctl_transfer_xml_write_head(const char *vm, xmlDoc *live, FILE *out,
     err = fseek(out, sizeof(*head), SEEK_SET) == 0
               ? write_xml(fileno(out), head, live)
               : -errno;
-    return err ? kmr_ctl_error_set(ret_error, err,
-                                   "cannot save %s in " KMR_SAVED_STATE_DIR
-                                   ": %s",
-                                   vm, strerror(-err))
+    return err ? kmr_ctl_fail(err,
+                              "cannot save %s in " KMR_SAVED_STATE_DIR ": %s",
+                              vm, strerror(-err))
                : 0;
 }
 
@@ -122,8 +115,8 @@ int kmr_ctl_transfer_xml_copy_head(FILE *in, FILE *out)
  * A state that goes `to_libvirt` may have any header if it needs no change, so
  * that a refused adoption can be undone.
  */
-static int edit(const char *vm, edit_fn apply, const xmlNode *operand,
-                bool to_libvirt, char **ret_error)
+static kmr_err edit(const char *vm, edit_fn apply, const xmlNode *operand,
+                    bool to_libvirt)
 {
     g_autofree char *file = kmr_saved_state_path(vm);
     g_autofree struct head *head = g_new0(struct head, 1);
@@ -142,13 +135,12 @@ static int edit(const char *vm, edit_fn apply, const xmlNode *operand,
         close(fd);
     }
     if (!err && !known && (changed || !to_libvirt)) {
-        return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                 "libvirt has saved %s in an unknown format; "
-                                 "to boot from the disks instead, delete %s",
-                                 vm, file);
+        return kmr_ctl_fail(-ENOTSUP,
+                            "libvirt has saved %s in an unknown format; "
+                            "to boot from the disks instead, delete %s",
+                            vm, file);
     }
-    return err ? kmr_ctl_error_set(ret_error, -EIO, "cannot edit %s: %s", file,
-                                   strerror(-err))
+    return err ? kmr_ctl_fail(-EIO, "cannot edit %s: %s", file, strerror(-err))
                : 0;
 }
 
@@ -168,9 +160,9 @@ static bool add_drivers(xmlNode *root, const xmlNode *unused)
     return added;
 }
 
-int kmr_ctl_transfer_xml_allow_vhost_off(const char *vm, char **ret_error)
+kmr_err kmr_ctl_transfer_xml_allow_vhost_off(const char *vm)
 {
-    return edit(vm, add_drivers, NULL, false, ret_error);
+    return edit(vm, add_drivers, NULL, false);
 }
 
 static bool set_tpm_image(xmlNode *root, const xmlNode *domain)
@@ -180,8 +172,8 @@ static bool set_tpm_image(xmlNode *root, const xmlNode *domain)
     return domain ? kmr_domxml_tpm_add_image(root, domain, false) : removed;
 }
 
-int kmr_ctl_transfer_xml_set_tpm_image(const char *vm, const xmlNode *domain,
-                                       char **ret_error)
+kmr_err kmr_ctl_transfer_xml_set_tpm_image(const char *vm,
+                                           const xmlNode *domain)
 {
-    return edit(vm, set_tpm_image, domain, !domain, ret_error);
+    return edit(vm, set_tpm_image, domain, !domain);
 }

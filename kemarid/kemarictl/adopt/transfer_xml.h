@@ -14,18 +14,20 @@
 
 #include <libxml/tree.h>
 
+#include "kemarictl/util/error.h"
+
 /* Begins a saved state of the running domain `live`, as libvirt would. */
-int kmr_ctl_transfer_xml_write_head(const char *vm, xmlDoc *live, FILE *out,
-                                    char **ret_error);
+kmr_err kmr_ctl_transfer_xml_write_head(const char *vm, xmlDoc *live,
+                                        FILE *out);
 
 /* Copies what that function has written. There is no message. */
 int kmr_ctl_transfer_xml_copy_head(FILE *in, FILE *out);
 
 /* Lets a restore turn vhost off with <driver name='qemu'/>. */
-int kmr_ctl_transfer_xml_allow_vhost_off(const char *vm, char **ret_error);
+kmr_err kmr_ctl_transfer_xml_allow_vhost_off(const char *vm);
 
 /* Gives the saved domain the TPM state image of `domain`, or none for NULL. */
-int kmr_ctl_transfer_xml_set_tpm_image(const char *vm, const xmlNode *domain,
-                                       char **ret_error);
+kmr_err kmr_ctl_transfer_xml_set_tpm_image(const char *vm,
+                                           const xmlNode *domain);
 
 #endif

@@ -33,46 +33,44 @@
 /* ---- The checks ---- */
 
 /* A missing parent is not created, because it may be an unmounted share. */
-int kmr_ctl_backup_check_store(const char *store, char **ret_error)
+kmr_err kmr_ctl_backup_check_store(const char *store)
 {
     g_autofree char *parent = g_path_get_dirname(store);
 
     kmr_ctl_backup_store_watch(store);
     if (!g_file_test(parent, G_FILE_TEST_IS_DIR)) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "%s is not a directory; create or mount it",
-                                 parent);
+        return kmr_ctl_fail(-ENOENT,
+                            "%s is not a directory; create or mount it",
+                            parent);
     }
     return g_file_test(store, G_FILE_TEST_EXISTS)
-               ? kmr_ctl_root_dir_check(store, NULL, ret_error)
+               ? kmr_ctl_root_dir_check(store, NULL)
                : 0;
 }
 
 /* libvirt creates the scratch files by name, and gives them to QEMU. */
-static int find_scratch(const struct kmr_ctl_args *args, char **ret_path,
-                        char **ret_error)
+static kmr_err find_scratch(const struct kmr_ctl_args *args, char **ret_path)
 {
     const char *wanted = kmr_ctl_command_value(args, "--scratch");
-    int err = kmr_ctl_root_dir_check(wanted ? wanted : SCRATCH_DEFAULT,
-                                     ret_path, ret_error);
+    int err =
+        kmr_ctl_root_dir_check(wanted ? wanted : SCRATCH_DEFAULT, ret_path);
 
     return kmr_ctl_error_prefix(
-        ret_error, err, "the scratch directory (--scratch) is refused: ");
+        err, "the scratch directory (--scratch) is refused: ");
 }
 
-static int check_domain(const char *vm, const struct kmr_domxml *dom,
-                        const char *store, char **ret_error)
+static kmr_err check_domain(const char *vm, const struct kmr_domxml *dom,
+                            const char *store)
 {
     const xmlNode *first = kmr_domxml_next_writable(dom, NULL);
 
     if (!first) {
-        return kmr_ctl_error_set(ret_error, -ENOENT, "%s has no writable disk",
-                                 vm);
+        return kmr_ctl_fail(-ENOENT, "%s has no writable disk", vm);
     }
     /* --keep would remove that VM's backups. */
     if (kmr_ctl_backup_store_is_foreign(store, dom)) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
+        return kmr_ctl_fail(
+            -EEXIST,
             "%s has the backups of a VM with another UUID; rename it, or use "
             "another directory",
             store);
@@ -92,8 +90,7 @@ static int check_domain(const char *vm, const struct kmr_domxml *dom,
     return 0;
 }
 
-int kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store,
-                         char **ret_error)
+kmr_err kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store)
 {
     struct kmr_ctl_vm *vm = &op->vm;
     g_autofree char *live = NULL;
@@ -104,23 +101,23 @@ int kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store,
 
     /* Only QEMU knows that the image has old data in place of a lost sector. */
     if (!vm->primary[0] && vm->pair->verify.lost_bytes > 0) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s is not backed up: %s",
-                                 vm->name, vm->pair->verify.mismatch);
+        return kmr_ctl_fail(-EIO, "%s is not backed up: %s", vm->name,
+                            vm->pair->verify.mismatch);
     }
-    if ((err = kmr_ctl_vm_check_data(vm, ret_error)) ||
-        (err = kmr_ctl_backup_check_store(store, ret_error)) ||
+    if ((err = kmr_ctl_vm_check_data(vm)) ||
+        (err = kmr_ctl_backup_check_store(store)) ||
         (vm->runs_here &&
-         ((err = find_scratch(op->args, NULL, ret_error)) ||
+         ((err = find_scratch(op->args, NULL)) ||
           (err = kmr_ctl_program_virsh(KMR_ARGV("dumpxml", vm->name), NULL,
-                                       TOOL_TIMEOUT_MS, &live, ret_error))))) {
+                                       TOOL_TIMEOUT_MS, &live))))) {
         return err;
     }
     xml = live ? live : vm->definition->xml;
     if ((err =
              kmr_domxml_read_text(xml, strlen(xml), vm->name, &dom, &error))) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error.text);
+        return kmr_ctl_fail(err, "%s", error.text);
     }
-    err = check_domain(vm->name, dom, store, ret_error);
+    err = check_domain(vm->name, dom, store);
     kmr_domxml_free(dom);
     return err;
 }
@@ -142,7 +139,8 @@ static char *choose_parent(const char *vm, const char *store,
         return NULL;
     }
     if (!trust_chain &&
-        kmr_ctl_backup_store_verify(store, names[count - 1], &error) != 0) {
+        CATCH(&error, kmr_ctl_backup_store_verify(store, names[count - 1])) !=
+            0) {
         fprintf(stderr, "%s: WARNING: %s; beginning a new chain\n", vm, error);
         return NULL;
     }
@@ -150,23 +148,22 @@ static char *choose_parent(const char *vm, const char *store,
 }
 
 /* With a writable descriptor, even our exit would wait for a hung server. */
-static int create_image(const char *path, const char *name, char **ret_error)
+static kmr_err create_image(const char *path, const char *name)
 {
-    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, name, ret_error);
+    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, name);
     int handle;
 
     if (fd < 0) {
         return fd;
     }
     handle = kmr_safepath_reopen(fd, O_PATH);
-    return handle < 0 ? kmr_ctl_error_file("open", name, handle, ret_error)
-                      : handle;
+    return handle < 0 ? kmr_ctl_error_file("open", name, handle) : handle;
 }
 
 /* `parent` is the path of the previous backup relative to `path`, or NULL. */
-static int copy_disk(const char *vm, struct kmr_ctl_disk source,
-                     const char *target, const char *path, const char *parent,
-                     char **ret_error)
+static kmr_err copy_disk(const char *vm, struct kmr_ctl_disk source,
+                         const char *target, const char *path,
+                         const char *parent)
 {
     g_autofree char *label = g_strdup_printf("%s: copying %s", vm, target);
     g_autofree char *name =
@@ -174,44 +171,40 @@ static int copy_disk(const char *vm, struct kmr_ctl_disk source,
     g_autofree char *file = g_build_filename(path, name, NULL);
     g_autofree char *below =
         parent ? g_canonicalize_filename(parent, path) : NULL;
-    int fd = create_image(path, name, ret_error);
+    int fd = create_image(path, name);
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image =
         kmr_ctl_chain_new(fd, file, "qcow2");
     uint64_t bytes = 0, old_bytes;
-    int err = fd < 0 ? fd : kmr_ctl_disk_copy_size(&source, &bytes, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(fd < 0 ? fd : kmr_ctl_disk_copy_size(&source, &bytes));
     /* The parent lacks a disk that was attached later. */
-    if (below && kmr_ctl_backup_store_chain(below, target, &image->backing,
-                                            &old_bytes, NULL) == 0) {
+    if (below &&
+        QUIETLY(kmr_ctl_backup_store_chain(below, target, &image->backing,
+                                           &old_bytes)) == 0) {
         /* With a relative name in the header, the store can be moved. */
         g_free(image->backing->name);
         image->backing->name = g_build_filename(parent, name, NULL);
         /* A resize sets no bits, although it may uncover data. */
         source.bitmap = old_bytes == bytes ? KMR_CTL_BACKUP_JOB_BITMAP : NULL;
     }
-    err = kmr_ctl_image_tool_create(image, bytes, ret_error);
-    return err ? err : kmr_ctl_disk_copy(&source, image, label, ret_error);
+    TRY(kmr_ctl_image_tool_create(image, bytes));
+    return kmr_ctl_disk_copy(&source, image, label);
 }
 
 /* Copies the UEFI variables and the disks. A stopped VM has no `socket`. */
-static int copy_all(const char *vm, const char *socket, const char *path,
-                    const char *parent, char **ret_error)
+static kmr_err copy_all(const char *vm, const char *socket, const char *path,
+                        const char *parent)
 {
     g_autofree char *nvram = NULL;
     struct kmr_domxml *dom;
-    int err = kmr_ctl_backup_store_domain(path, &dom, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_backup_store_domain(path, &dom));
     if ((nvram = kmr_ctl_replica_images_nvram(dom))) {
         KMR_CTL_FD_AUTO int fd =
-            kmr_ctl_root_dir_create(path, KMR_CTL_BACKUP_NVRAM, ret_error);
+            kmr_ctl_root_dir_create(path, KMR_CTL_BACKUP_NVRAM);
 
-        err = fd < 0 ? fd : kmr_ctl_disk_copy_nvram(nvram, fd, ret_error);
+        err = fd < 0 ? fd : kmr_ctl_disk_copy_nvram(nvram, fd);
     }
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL);
          disk && !err; disk = kmr_domxml_next_writable(dom, disk)) {
@@ -222,57 +215,50 @@ static int copy_all(const char *vm, const char *socket, const char *path,
 
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
                      sizeof(target));
-        err = socket ? 0 : kmr_ctl_chain_open(disk, &chain, ret_error);
+        err = socket ? 0 : kmr_ctl_chain_open(disk, &chain);
         err = err ? err
                   : copy_disk(vm, chain ? *KMR_CTL_DISK(chain) : export, target,
-                              path, parent, ret_error);
+                              path, parent);
     }
     kmr_domxml_free(dom);
     return err;
 }
 
-int kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm, const char *path,
-                               char **ret_error)
+kmr_err kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm,
+                                   const char *path)
 {
     g_autofree char *xml = NULL;
     int err =
         kmr_ctl_program_run(KMR_ARGV("kemarictl", "check-files", "/dev/stdin"),
-                            vm->definition->xml, TOOL_TIMEOUT_MS, &xml,
-                            ret_error);
+                            vm->definition->xml, TOOL_TIMEOUT_MS, &xml);
 
-    return err ? err
-               : kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_DOMAIN, xml,
-                                        ret_error);
+    return err ? err : kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_DOMAIN, xml);
 }
 
-static int copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
-                        const char *link, char **ret_error)
+static kmr_err copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
+                            const char *link)
 {
     KMR_CTL_VM_AUTO struct kmr_ctl_vm before = { .name = vm->name };
     KMR_CTL_VM_AUTO struct kmr_ctl_vm after = { .name = vm->name };
-    int err;
 
     /* The check waits until the record shows the last stop. */
-    if ((err = kmr_ctl_vm_refresh(&before, ret_error)) ||
-        (err = kmr_ctl_vm_check_images(&before, ret_error)) ||
-        (err = kmr_ctl_vm_refresh(&before, ret_error)) ||
-        (err = kmr_ctl_nvram_fetch(vm, ret_error)) ||
-        (err = kmr_ctl_backup_save_domain(vm, path, ret_error)) ||
-        (err = copy_all(vm->name, NULL, path, link, ret_error)) ||
-        (err = kmr_ctl_vm_refresh(&after, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_refresh(&before));
+    TRY(kmr_ctl_vm_check_images(&before));
+    TRY(kmr_ctl_vm_refresh(&before));
+    TRY(kmr_ctl_nvram_fetch(vm));
+    TRY(kmr_ctl_backup_save_domain(vm, path));
+    TRY(copy_all(vm->name, NULL, path, link));
+    TRY(kmr_ctl_vm_refresh(&after));
     /* Pacemaker does not know of our lock. Each boot changes the record. */
     return after.generation == before.generation && !after.primary[0] &&
                    !after.unmanaged[0]
                ? 0
-               : kmr_ctl_error_set(ret_error, -EAGAIN,
-                                   "it was started meanwhile");
+               : kmr_ctl_fail(-EAGAIN, "it was started meanwhile");
 }
 
 /* Fills the directory `path`. `link` is the way to the parent, or is NULL. */
-static int run_job(const char *vm, const char *scratch, const char *path,
-                   const char *link, char **ret_error)
+static kmr_err run_job(const char *vm, const char *scratch, const char *path,
+                       const char *link)
 {
     g_autofree char *below = link ? g_build_filename(path, link, NULL) : NULL;
     struct kmr_ctl_backup_job job;
@@ -280,14 +266,14 @@ static int run_job(const char *vm, const char *scratch, const char *path,
 
     /* After Ctrl-Z, a drain in QEMU would wait for us to read its reply. */
     signal(SIGTSTP, SIG_IGN);
-    err = kmr_ctl_backup_job_start(vm, scratch, path, below, &job, ret_error);
+    err = kmr_ctl_backup_job_start(vm, scratch, path, below, &job);
     if (!err) {
-        err = copy_all(vm, job.socket, path, link, ret_error);
+        err = copy_all(vm, job.socket, path, link);
         kmr_ctl_backup_job_end(&job);
     }
     if (err == -ECONNRESET) {
-        kmr_ctl_error_prefix(
-            ret_error, err,
+        err = kmr_ctl_error_prefix(
+            err,
             "the VM has moved or stopped, or the scratch directory %s is full "
             "(see --scratch): ",
             scratch);
@@ -295,9 +281,9 @@ static int run_job(const char *vm, const char *scratch, const char *path,
     return err;
 }
 
-int kmr_ctl_backup_make(const struct kmr_ctl_operation *op, const char *store,
-                        unsigned chain_max, bool trust_chain, char **ret_name,
-                        char **ret_error)
+kmr_err kmr_ctl_backup_make(const struct kmr_ctl_operation *op,
+                            const char *store, unsigned chain_max,
+                            bool trust_chain, char **ret_name)
 {
     const char *vm = op->vm.name;
     g_autofree char *parent = choose_parent(vm, store, chain_max, trust_chain);
@@ -308,23 +294,20 @@ int kmr_ctl_backup_make(const struct kmr_ctl_operation *op, const char *store,
 
     printf("%s: starting %s backup\n", vm,
            parent ? "an incremental" : "a full");
-    if ((op->vm.runs_here &&
-         (err = find_scratch(op->args, &scratch, ret_error))) ||
-        (err = kmr_ctl_backup_store_begin(store, &path, ret_error)) ||
-        (err = op->vm.runs_here
-                   ? run_job(vm, scratch, path, link, ret_error)
-                   : copy_stopped(&op->vm, path, link, ret_error)) ||
+    if ((op->vm.runs_here && (err = find_scratch(op->args, &scratch))) ||
+        (err = kmr_ctl_backup_store_begin(store, &path)) ||
+        (err = op->vm.runs_here ? run_job(vm, scratch, path, link)
+                                : copy_stopped(&op->vm, path, link)) ||
         (err = kmr_ctl_backup_store_commit(path,
                                            parent ? KMR_CTL_BACKUP_INCREMENT
                                                   : KMR_CTL_BACKUP_FULL,
-                                           parent, &final, ret_error))) {
+                                           parent, &final))) {
         kmr_ctl_backup_store_clean(store);
         if (op->vm.pair->verify.lost_bytes > 0) {
-            kmr_ctl_error_prefix(ret_error, err, "%s; ",
-                                 op->vm.pair->verify.mismatch);
+            err =
+                kmr_ctl_error_prefix(err, "%s; ", op->vm.pair->verify.mismatch);
         }
-        return kmr_ctl_error_prefix(ret_error, err,
-                                    "%s was not backed up: ", vm);
+        return kmr_ctl_error_prefix(err, "%s was not backed up: ", vm);
     }
     printf("%s: backed up to %s\n", vm, final);
     *ret_name = g_path_get_basename(final);

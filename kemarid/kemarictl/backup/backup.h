@@ -8,6 +8,7 @@
  * backup_store.h.
  */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/operation.h"
 
 /* The steps read this option of their command. */
@@ -17,23 +18,22 @@
     }
 
 /* Checks that `store` can be trusted, or that its parent exists. */
-int kmr_ctl_backup_check_store(const char *store, char **ret_error);
+kmr_err kmr_ctl_backup_check_store(const char *store);
 
 /* Checks that this node can back up the VM, and prints the plan. */
-int kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store,
-                         char **ret_error);
+kmr_err kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store);
 
 /* Writes the XML of a stopped VM into the incomplete backup `path`. */
-int kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm, const char *path,
-                               char **ret_error);
+kmr_err kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm,
+                                   const char *path);
 
 /*
  * Adds a backup, and gets its name to g_free(). The VM either runs on this
  * node, or cannot start. A chain of `chain_max` backups is not continued. With
  * `trust_chain`, its checksums are not verified.
  */
-int kmr_ctl_backup_make(const struct kmr_ctl_operation *op, const char *store,
-                        unsigned chain_max, bool trust_chain, char **ret_name,
-                        char **ret_error);
+kmr_err kmr_ctl_backup_make(const struct kmr_ctl_operation *op,
+                            const char *store, unsigned chain_max,
+                            bool trust_chain, char **ret_name);
 
 #endif

@@ -56,7 +56,7 @@ static const struct {
     { "--from", { "--label", "--dry-run" } },
 };
 
-static int check_options(const struct kmr_ctl_args *args, char **ret_error)
+static kmr_err check_options(const struct kmr_ctl_args *args)
 {
     const char *label = kmr_ctl_command_value(args, "--label");
     size_t mode = 0;
@@ -71,16 +71,14 @@ static int check_options(const struct kmr_ctl_args *args, char **ret_error)
         if (!g_strv_contains(KMR_ARGV(modes[mode].option, "--output-as"),
                              name) &&
             !g_strv_contains(modes[mode].companions, name)) {
-            return kmr_ctl_error_set(ret_error, -EINVAL,
-                                     "%s and %s exclude each other",
-                                     modes[mode].option, name);
+            return kmr_ctl_fail(-EINVAL, "%s and %s exclude each other",
+                                modes[mode].option, name);
         }
     }
     if (has(args, "--from") && !label && !has(args, "--run")) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "--from needs --label or --run");
+        return kmr_ctl_fail(-EINVAL, "--from needs --label or --run");
     }
-    return label ? kmr_ctl_backup_label_check_text(label, ret_error) : 0;
+    return label ? kmr_ctl_backup_label_check_text(label) : 0;
 }
 
 /* ---- The operation ---- */
@@ -95,7 +93,7 @@ static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
     if (kmr_throwaway_is(vm->name) ||
         (!vm->primary[0] &&
          (kmr_ctl_pacemaker_target(vm->pair) == KMR_CTL_TARGET_NONE ||
-          (kmr_ctl_site_record_load(vm->name, &site, NULL) == 0 &&
+          (QUIETLY(kmr_ctl_site_record_load(vm->name, &site)) == 0 &&
            !kmr_ctl_site_record_is_primary(&site))))) {
         return false;
     }
@@ -103,70 +101,60 @@ static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
                 : kmr_ctl_nodes_is_first_host(vm->name, vm->node);
 }
 
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
     const char *keep = kmr_ctl_command_value(op->args, "--keep");
     struct request *request = op->state;
 
     if (keep && !g_ascii_string_to_unsigned(keep, 10, 1, KEEP_MAX,
                                             &request->keep, NULL)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "--keep must be 1 to %u",
-                                 KEEP_MAX);
+        return kmr_ctl_fail(-EINVAL, "--keep must be 1 to %u", KEEP_MAX);
     }
     return 0;
 }
 
-static int check_stopped(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_stopped(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE));
     /* Its definition may not name the disks that the guest has last used. */
     if (vm->unfinished.kind == KMR_CTL_UNFINISHED_DEVICE) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     if (vm->has_site && !kmr_ctl_site_record_is_primary(&vm->site)) {
-        return kmr_ctl_error_set(ret_error, -ESTALE,
-                                 "the other site has the newest data of %s; "
-                                 "back it up there",
-                                 vm->name);
+        return kmr_ctl_fail(-ESTALE,
+                            "the other site has the newest data of %s; "
+                            "back it up there",
+                            vm->name);
     }
     return vm->resource.enabled || vm->resource.active
-               ? kmr_ctl_error_set(ret_error, -EBUSY,
-                                   "%s is neither running nor disabled; see: "
-                                   "kemarictl status %s",
-                                   vm->name, vm->name)
+               ? kmr_ctl_fail(-EBUSY,
+                              "%s is neither running nor disabled; see: "
+                              "kemarictl status %s",
+                              vm->name, vm->name)
                : 0;
 }
 
-static int check_relabel(struct kmr_ctl_operation *op, const char *store,
-                         char **ret_error)
+static kmr_err check_relabel(struct kmr_ctl_operation *op, const char *store)
 {
     const char *label = kmr_ctl_command_value(op->args, "--label");
     struct request *request = op->state;
     g_autofree char *old = NULL;
-    int err = kmr_ctl_backup_check_store(store, ret_error);
 
-    if (err ||
-        (err = kmr_ctl_backup_label_resolve(
-             store,
-             kmr_ctl_command_value(op->args, label ? "--from" : "--unlabel"),
-             &request->target, ret_error)) ||
-        (label &&
-         (err = kmr_ctl_backup_label_check_free(store, label, request->target,
-                                                ret_error)))) {
-        return err;
+    TRY(kmr_ctl_backup_check_store(store));
+    TRY(kmr_ctl_backup_label_resolve(
+        store, kmr_ctl_command_value(op->args, label ? "--from" : "--unlabel"),
+        &request->target));
+    if (label) {
+        TRY(kmr_ctl_backup_label_check_free(store, label, request->target));
     }
     if (label) {
         printf("Plan: %s gets the label '%s'.\n", request->target, label);
         return 0;
     }
     if (!(old = kmr_ctl_backup_store_label(store, request->target))) {
-        return kmr_ctl_error_set(ret_error, -ENOENT, "%s has no label",
-                                 request->target);
+        return kmr_ctl_fail(-ENOENT, "%s has no label", request->target);
     }
     printf("Plan: %s loses its label, so that --keep can remove it.\n",
            request->target);
@@ -188,7 +176,7 @@ static void preview_pruning(const char *store, unsigned keep)
     }
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     const char *keep = kmr_ctl_command_value(op->args, "--keep");
     const char *label = kmr_ctl_command_value(op->args, "--label");
@@ -197,14 +185,14 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (changes_label(op->args)) {
-        return check_relabel(op, store, ret_error);
+        return check_relabel(op, store);
     }
-    err = op->vm.unfinished.enforced ? kmr_ctl_operation_refuse(op, ret_error)
+    err = op->vm.unfinished.enforced ? kmr_ctl_operation_refuse(op)
           : op->vm.primary[0]        ? 0
-                                     : check_stopped(op, ret_error);
-    err = err ? err : kmr_ctl_backup_check(op, store, ret_error);
+                                     : check_stopped(op);
+    err = err ? err : kmr_ctl_backup_check(op, store);
     if (!err && label) {
-        err = kmr_ctl_backup_label_check_free(store, label, NULL, ret_error);
+        err = kmr_ctl_backup_label_check_free(store, label, NULL);
     }
     if (!err && keep && op->vm.unfinished.kind == KMR_CTL_UNFINISHED_RESTORE) {
         puts(
@@ -216,31 +204,25 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     return err;
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     unsigned chain_max =
         kmr_ctl_command_flag(op->args, "--full") ? 1 : CHAIN_MAX;
     g_autofree char *store = store_of(op), *name = NULL;
     const char *label = kmr_ctl_command_value(op->args, "--label");
     const struct request *request = op->state;
-    int err;
 
     if (request->target) {
-        return kmr_ctl_backup_label_set(store, request->target, label,
-                                        ret_error);
+        return kmr_ctl_backup_label_set(store, request->target, label);
     }
-    if ((err = kmr_ctl_backup_make(op, store, chain_max, false, &name,
-                                   ret_error)) ||
-        (label &&
-         (err = kmr_ctl_backup_label_set(store, name, label, ret_error))) ||
-        (err = kmr_ctl_last_backup_set(op->vm.name,
-                                       kmr_ctl_backup_store_time(store, name),
-                                       ret_error))) {
-        return err;
+    TRY(kmr_ctl_backup_make(op, store, chain_max, false, &name));
+    if (label) {
+        TRY(kmr_ctl_backup_label_set(store, name, label));
     }
+    TRY(kmr_ctl_last_backup_set(op->vm.name,
+                                kmr_ctl_backup_store_time(store, name)));
     return request->keep
-               ? kmr_ctl_backup_store_prune(store, (unsigned)request->keep,
-                                            ret_error)
+               ? kmr_ctl_backup_store_prune(store, (unsigned)request->keep)
                : 0;
 }
 
@@ -259,7 +241,8 @@ static char *other_node(const char *name)
     const char *node;
 
     /* In each of these cases, the operation says what to do. */
-    if (kmr_ctl_vm_refresh(&vm, NULL) != 0 || kmr_ctl_client_may_have_0_2()) {
+    if (QUIETLY(kmr_ctl_vm_refresh(&vm)) != 0 ||
+        kmr_ctl_client_may_have_0_2()) {
         return NULL;
     }
     node = kmr_ctl_vm_data_node(&vm);
@@ -303,9 +286,10 @@ static int read_store(const struct kmr_ctl_args *args)
     int status = KMR_CTL_SUCCESS;
 
     if (!command) {
-        kmr_ctl_backup_list(args->operands[0], store, args->format, &error);
-    } else if (kmr_ctl_restore_choose(args, store, &name, &error) == 0) {
-        kmr_ctl_backup_export(store, name, command, &status, &error);
+        CATCH(&error,
+              kmr_ctl_backup_list(args->operands[0], store, args->format));
+    } else if (CATCH(&error, kmr_ctl_restore_choose(args, store, &name)) == 0) {
+        CATCH(&error, kmr_ctl_backup_export(store, name, command, &status));
     }
     return error ? kmr_ctl_error_exit_status(error) : status;
 }
@@ -314,7 +298,7 @@ static int backup_main(const struct kmr_ctl_args *args)
 {
     g_autofree char *error = NULL, *node = NULL;
 
-    if (check_options(args, &error) != 0) {
+    if (CATCH(&error, check_options(args)) != 0) {
         kmr_ctl_error_exit_status(error);
         return KMR_CTL_USAGE;
     }

@@ -39,10 +39,10 @@ static void clear_disk(void *data)
     g_free(disk->target);
 }
 
-static int open_disks(const char *path, GArray *disks, char **ret_error)
+static kmr_err open_disks(const char *path, GArray *disks)
 {
     g_auto(GStrv) files = kmr_ctl_root_dir_list(path);
-    int err = kmr_ctl_root_dir_check(path, NULL, ret_error);
+    int err = kmr_ctl_root_dir_check(path, NULL);
 
     for (char **file = files; !err && *file; file++) {
         if (g_str_has_suffix(*file, KMR_CTL_BACKUP_IMAGE_SUFFIX)) {
@@ -54,7 +54,7 @@ static int open_disks(const char *path, GArray *disks, char **ret_error)
             uint64_t bytes;
 
             err = kmr_ctl_backup_store_chain(path, disk.target, &disk.chain,
-                                             &bytes, ret_error);
+                                             &bytes);
             g_array_append_val(disks, disk);
         }
     }
@@ -69,8 +69,7 @@ static void detach(G_GNUC_UNUSED void *data)
 }
 
 /* Starts `argv`, with the optional `socket` as its SOCKET_FD. */
-static int spawn(const char *const *argv, int socket, GPid *ret_pid,
-                 char **ret_error)
+static kmr_err spawn(const char *const *argv, int socket, GPid *ret_pid)
 {
     g_autoptr(GError) error = NULL;
 
@@ -83,11 +82,11 @@ static int spawn(const char *const *argv, int socket, GPid *ret_pid,
                                             socket >= 0, ret_pid, NULL, NULL,
                                             NULL, &error)
                ? 0
-               : kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
+               : kmr_ctl_fail(-EIO, "%s", error->message);
 }
 
 /* Both servers die with this process. */
-static int show_disk(const struct disk *disk, char **ret_error)
+static kmr_err show_disk(const struct disk *disk)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = MOUNT_TIMEOUT_MS,
                                  .interval_ms = POLL_MS };
@@ -97,48 +96,37 @@ static int show_disk(const struct disk *disk, char **ret_error)
     struct kmr_ctl_image_tool server = { 0 };
     KMR_CTL_FD_AUTO int socket = -1;
     GPid pid;
-    int err;
 
     if (mkdir(point, 0755) != 0 || symlink(file, link) != 0) {
-        return kmr_ctl_error_file("create", link, -errno, ret_error);
+        return kmr_ctl_error_file("create", link, -errno);
     }
-    err = kmr_ctl_image_tool_serve(disk->chain, false, &server, &socket,
-                                   ret_error);
-    err = err ? err
-              : spawn(KMR_ARGV("nbdfuse", "--readonly", "-o", "allow_other",
-                               file, "--fd", G_STRINGIFY(SOCKET_FD)),
-                      socket, &pid, ret_error);
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_image_tool_serve(disk->chain, false, &server, &socket));
+    TRY(spawn(KMR_ARGV("nbdfuse", "--readonly", "-o", "allow_other", file,
+                       "--fd", G_STRINGIFY(SOCKET_FD)),
+              socket, &pid));
     kmr_ctl_fd_close(&socket);
     while (kmr_ctl_wait_next(&wait) && waitpid(pid, NULL, WNOHANG) == 0) {
         if (access(file, F_OK) == 0) {
             return 0;
         }
     }
-    return kmr_ctl_error_set(ret_error, -EIO, "nbdfuse cannot export %s",
-                             disk->chain->name);
+    return kmr_ctl_fail(-EIO, "nbdfuse cannot export %s", disk->chain->name);
 }
 
-static int run(const char *command, int *ret_status, char **ret_error)
+static kmr_err run(const char *command, int *ret_status)
 {
     g_autofree char *id =
         g_strdup_printf("%d", KMR_CTL_SANDBOX_FIRST_ID + getpid());
     GPid pid;
     int status;
-    int err =
-        spawn(KMR_ARGV("unshare", "--net", "--pid", "--kill-child",
+
+    TRY(spawn(KMR_ARGV("unshare", "--net", "--pid", "--kill-child",
                        "--mount-proc", "setpriv", "--reuid", id, "--regid", id,
                        "--clear-groups", "--no-new-privs", "--pdeathsig",
                        "KILL", "env", "-i",
                        "PATH=/usr/local/bin:/usr/bin:/usr/sbin", "HOME=/tmp",
                        "TMPDIR=/tmp", "LANG=C.UTF-8", "sh", "-c", command),
-              -1, &pid, ret_error);
-
-    if (err) {
-        return err;
-    }
+              -1, &pid));
     *ret_status =
         TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) == pid && WIFEXITED(status)
             ? WEXITSTATUS(status)
@@ -146,9 +134,8 @@ static int run(const char *command, int *ret_status, char **ret_error)
     return 0;
 }
 
-int kmr_ctl_backup_export(const char *store, const char *name,
-                          const char *command, int *ret_status,
-                          char **ret_error)
+kmr_err kmr_ctl_backup_export(const char *store, const char *name,
+                              const char *command, int *ret_status)
 {
     g_autofree char *path = g_build_filename(store, name, NULL);
     g_autofree char *nbdfuse = g_find_program_in_path("nbdfuse");
@@ -156,23 +143,22 @@ int kmr_ctl_backup_export(const char *store, const char *name,
     int err;
 
     if (!nbdfuse) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "--run needs nbdfuse; install the package "
-                                 "libnbd-bin or nbdfuse");
+        return kmr_ctl_fail(-ENOENT, "--run needs nbdfuse; install the package "
+                                     "libnbd-bin or nbdfuse");
     }
     /* The mount may hide the store, so its images are opened first. */
     g_array_set_clear_func(disks, clear_disk);
-    if ((err = open_disks(path, disks, ret_error))) {
-        return err;
-    }
+    TRY(open_disks(path, disks));
     if (unshare(CLONE_NEWNS) != 0 ||
         mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0 ||
         mount("tmpfs", DIRECTORY, "tmpfs", MS_NOSUID | MS_NODEV, SIZE) != 0) {
-        return kmr_ctl_error_file("mount a private", DIRECTORY, -errno,
-                                  ret_error);
+        return kmr_ctl_error_file("mount a private", DIRECTORY, -errno);
     }
     for (unsigned i = 0; !err && i < disks->len; i++) {
-        err = show_disk(&g_array_index(disks, struct disk, i), ret_error);
+        err = show_disk(&g_array_index(disks, struct disk, i));
     }
-    return err ? err : run(command, ret_status, ret_error);
+    if (err) {
+        return err;
+    }
+    return run(command, ret_status);
 }

@@ -55,10 +55,9 @@ struct job {
     GPtrArray *own_scratch; /* the files that libvirt will not delete */
 };
 
-static int virsh(const char *const *args, char **ret_out, char **ret_error)
+static kmr_err virsh(const char *const *args, char **ret_out)
 {
-    return kmr_ctl_program_virsh(args, NULL, VIRSH_TIMEOUT_MS, ret_out,
-                                 ret_error);
+    return kmr_ctl_program_virsh(args, NULL, VIRSH_TIMEOUT_MS, ret_out);
 }
 
 /* ---- Cleaning up ---- */
@@ -67,7 +66,7 @@ static bool has_own_job(const char *vm)
 {
     g_autofree char *xml = NULL;
 
-    return virsh(KMR_ARGV("backup-dumpxml", vm), &xml, NULL) == 0 &&
+    return QUIETLY(virsh(KMR_ARGV("backup-dumpxml", vm), &xml)) == 0 &&
            strstr(xml, "/" SOCKET_NAME);
 }
 
@@ -76,7 +75,7 @@ static void abort_own_job(const char *vm)
     struct kmr_ctl_wait wait = { .timeout_ms = END_TIMEOUT_MS };
 
     if (has_own_job(vm) &&
-        virsh(KMR_ARGV("domjobabort", vm), NULL, NULL) == 0) {
+        QUIETLY(virsh(KMR_ARGV("domjobabort", vm), NULL)) == 0) {
         while (kmr_ctl_wait_next(&wait) && has_own_job(vm)) {
             continue;
         }
@@ -89,12 +88,13 @@ static void forget_checkpoints(const char *vm)
     g_autofree char *out = NULL;
     g_auto(GStrv) names = NULL;
 
-    virsh(KMR_ARGV("checkpoint-list", vm, "--name"), &out, NULL);
+    QUIETLY(virsh(KMR_ARGV("checkpoint-list", vm, "--name"), &out));
     names = g_strsplit(out ? out : "", "\n", 0);
     for (char **name = names; *name; name++) {
         if (g_str_has_prefix(*name, CHECKPOINT_PREFIX)) {
-            virsh(KMR_ARGV("checkpoint-delete", vm, *name, "--metadata"), NULL,
-                  NULL);
+            QUIETLY(
+                virsh(KMR_ARGV("checkpoint-delete", vm, *name, "--metadata"),
+                      NULL));
         }
     }
 }
@@ -123,8 +123,9 @@ static void remove_old_bitmaps(const char *vm)
     const json_t *node, *bitmap;
     size_t i, k;
 
-    virsh(KMR_ARGV("qemu-monitor-command", vm, "query-named-block-nodes"), &out,
-          NULL);
+    QUIETLY(
+        virsh(KMR_ARGV("qemu-monitor-command", vm, "query-named-block-nodes"),
+              &out));
     reply = json_loads(out ? out : "", 0, NULL);
     json_array_foreach(json_object_get(reply, "return"), i, node) {
         const json_t *bitmaps = json_object_get(node, "dirty-bitmaps");
@@ -137,32 +138,32 @@ static void remove_old_bitmaps(const char *vm)
             g_autofree char *text = json_dumps(arguments, 0);
 
             if (is_expired(name, bitmaps)) {
-                virsh(KMR_ARGV("qemu-monitor-command", vm,
-                               "block-dirty-bitmap-remove", text),
-                      NULL, NULL);
+                QUIETLY(virsh(KMR_ARGV("qemu-monitor-command", vm,
+                                       "block-dirty-bitmap-remove", text),
+                              NULL));
             }
         }
     }
 }
 
 /* Waits for the process of an earlier backup, and finishes its work. */
-static int clear_earlier_job(const char *vm, char **ret_error)
+static kmr_err clear_earlier_job(const char *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = END_TIMEOUT_MS };
     g_autofree char *lock = g_strconcat(vm, ".backup", NULL);
 
     while (kmr_file_lock(KMR_CTL_RUN_DIR, lock) != 0) {
         if (!kmr_ctl_wait_next(&wait)) {
-            return kmr_ctl_error_set(ret_error, -EBUSY,
-                                     "an earlier `kemarictl backup-job %s` has "
-                                     "not ended; check that libvirtd responds",
-                                     vm);
+            return kmr_ctl_fail(-EBUSY,
+                                "an earlier `kemarictl backup-job %s` has "
+                                "not ended; check that libvirtd responds",
+                                vm);
         }
     }
     abort_own_job(vm);
-    if (virsh(KMR_ARGV("backup-dumpxml", vm), NULL, NULL) == 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
+    if (QUIETLY(virsh(KMR_ARGV("backup-dumpxml", vm), NULL)) == 0) {
+        return kmr_ctl_fail(
+            -EBUSY,
             "another program's backup of %s is running; if that program has "
             "died, run: virsh domjobabort %s",
             vm, kmr_ctl_domain_word(vm));
@@ -174,47 +175,44 @@ static int clear_earlier_job(const char *vm, char **ret_error)
 /* ---- Starting ---- */
 
 /* Reads the live XML, and saves it without what belongs to this QEMU. */
-static int read_domain(struct job *job, char **ret_error)
+static kmr_err read_domain(struct job *job)
 {
     /* The rules for replicas keep any cache mode that a live XML has. */
     const struct kmr_domxml_pair role = { .role = KMR_DOMXML_PLAIN,
                                           .replicated = true };
     g_autofree char *xml = NULL, *plain = NULL;
-    int err = virsh(KMR_ARGV("dumpxml", job->vm), &xml, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(virsh(KMR_ARGV("dumpxml", job->vm), &xml));
     if ((err = kmr_domxml_read_text(xml, strlen(xml), job->vm, &job->dom,
                                     NULL)) ||
         (err = kmr_domxml_derive(job->dom, NULL, &role, &plain))) {
-        return kmr_ctl_error_set(ret_error, err, "cannot use the XML of %s: %s",
-                                 job->vm, strerror(-err));
+        return kmr_ctl_fail(err, "cannot use the XML of %s: %s", job->vm,
+                            strerror(-err));
     }
     /* libvirt's AppArmor profile lets QEMU create sockets beside its key. */
     if ((err = kmr_streamkey_find_dir(NULL, job->vm, job->socket,
                                       sizeof(job->socket)))) {
-        return kmr_ctl_error_set(ret_error, err,
-                                 "cannot find libvirt's directory of %s: %s",
-                                 job->vm, strerror(-err));
+        return kmr_ctl_fail(err, "cannot find libvirt's directory of %s: %s",
+                            job->vm, strerror(-err));
     }
     g_strlcat(job->socket, "/" SOCKET_NAME, sizeof(job->socket));
-    return kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_DOMAIN, plain,
-                                  ret_error);
+    return kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_DOMAIN, plain);
 }
 
 /* Returns the parent's checkpoint if QEMU has all its bitmaps, or else NULL. */
 static xmlDoc *redefine_parent(const struct job *job)
 {
     g_autofree char *xml =
-        job->parent ? kmr_ctl_root_dir_read(job->parent,
-                                            KMR_CTL_BACKUP_CHECKPOINT, NULL)
+        job->parent ? QUIETLY(kmr_ctl_root_dir_read(job->parent,
+                                                    KMR_CTL_BACKUP_CHECKPOINT))
                     : NULL;
 
-    if (!xml || kmr_ctl_program_virsh(KMR_ARGV("checkpoint-create", job->vm,
+    if (!xml ||
+        QUIETLY(kmr_ctl_program_virsh(KMR_ARGV("checkpoint-create", job->vm,
                                                "/dev/stdin", "--redefine",
                                                "--redefine-validate"),
-                                      xml, VIRSH_TIMEOUT_MS, NULL, NULL) != 0) {
+                                      xml, VIRSH_TIMEOUT_MS, NULL)) != 0) {
         return NULL;
     }
     return kmr_xml_parse(xml, strlen(xml));
@@ -227,12 +225,11 @@ static char *scratch_path(const struct job *job, const char *target)
 }
 
 /* Without dynamic_ownership, QEMU cannot open a file that libvirt creates. */
-static int create_scratch(const struct job *job, const char *target,
-                          char **ret_error)
+static kmr_err create_scratch(const struct job *job, const char *target)
 {
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
     g_autofree char *path = scratch_path(job, target), *sizes = NULL;
-    int err = virsh(KMR_ARGV("domblkinfo", job->vm, target), &sizes, ret_error);
+    int err = virsh(KMR_ARGV("domblkinfo", job->vm, target), &sizes);
     int fd;
 
     if (err) {
@@ -240,14 +237,13 @@ static int create_scratch(const struct job *job, const char *target,
     }
     g_ptr_array_add(job->own_scratch, g_strdup(path));
     if ((fd = kmr_image_create_file(AT_FDCWD, path)) < 0) {
-        return kmr_ctl_error_file("create", path, -errno, ret_error);
+        return kmr_ctl_error_file("create", path, -errno);
     }
     image = kmr_ctl_chain_new(fd, path, "qcow2");
     /* The first number is the capacity. */
     return kmr_ctl_image_tool_create(
         image,
-        g_ascii_strtoull(sizes + strcspn(sizes, G_CSET_DIGITS), NULL, 10),
-        ret_error);
+        g_ascii_strtoull(sizes + strcspn(sizes, G_CSET_DIGITS), NULL, 10));
 }
 
 static void delete_scratch(void *path)
@@ -282,28 +278,29 @@ static bool is_frozen(const char *vm)
 {
     g_autofree char *out = NULL;
 
-    return virsh(KMR_ARGV("qemu-agent-command", vm,
-                          "{\"execute\":\"guest-fsfreeze-status\"}"),
-                 &out, NULL) == 0 &&
+    return QUIETLY(virsh(KMR_ARGV("qemu-agent-command", vm,
+                                  "{\"execute\":\"guest-fsfreeze-status\"}"),
+                         &out)) == 0 &&
            strstr(out, "\"frozen\"");
 }
 
 /* Starts the job. `checkpoint` is the path of an XML file, or NULL. */
-static int begin_frozen(const struct job *job, const char *xml,
-                        const char *checkpoint, char **ret_error)
+static kmr_err begin_frozen(const struct job *job, const char *xml,
+                            const char *checkpoint)
 {
     bool agent = kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(job->dom)),
                               KMR_DOMXML_AGENT_CONNECTED);
     g_autofree char *freeze_error = NULL, *thaw_error = NULL;
-    bool frozen = agent && virsh(KMR_ARGV("domfsfreeze", job->vm), NULL,
-                                 &freeze_error) == 0;
+    bool frozen =
+        agent && CATCH(&freeze_error,
+                       virsh(KMR_ARGV("domfsfreeze", job->vm), NULL)) == 0;
     int err = kmr_ctl_program_virsh(job->own_scratch->len > 0
                                         ? KMR_ARGV("backup-begin", job->vm,
                                                    "--reuse-external",
                                                    "/dev/stdin", checkpoint)
                                         : KMR_ARGV("backup-begin", job->vm,
                                                    "/dev/stdin", checkpoint),
-                                    xml, BEGIN_TIMEOUT_MS, NULL, ret_error);
+                                    xml, BEGIN_TIMEOUT_MS, NULL);
 
     if (frozen && !is_frozen(job->vm)) {
         frozen = false;
@@ -311,7 +308,7 @@ static int begin_frozen(const struct job *job, const char *xml,
     }
     /* A freeze that has timed out may still take effect. */
     if (agent &&
-        virsh(KMR_ARGV("domfsthaw", job->vm), NULL, &thaw_error) != 0) {
+        CATCH(&thaw_error, virsh(KMR_ARGV("domfsthaw", job->vm), NULL)) != 0) {
         fprintf(stderr, "%s: cannot thaw the guest; kemarid keeps trying: %s\n",
                 job->vm, thaw_error);
     }
@@ -323,8 +320,8 @@ static int begin_frozen(const struct job *job, const char *xml,
 }
 
 /* Writes the checkpoint's XML to the backup, and to the file `copy`. */
-static int save_checkpoint(const struct job *job, const char *disks, int copy,
-                           char **ret_error)
+static kmr_err save_checkpoint(const struct job *job, const char *disks,
+                               int copy)
 {
     g_autofree char *xml =
         g_strdup_printf("<domaincheckpoint>\n"
@@ -336,14 +333,12 @@ static int save_checkpoint(const struct job *job, const char *disks, int copy,
                         (long long)time(NULL), disks);
 
     if (dprintf(copy, "%s", xml) < 0) {
-        return kmr_ctl_error_file("copy", KMR_CTL_BACKUP_CHECKPOINT, -errno,
-                                  ret_error);
+        return kmr_ctl_error_file("copy", KMR_CTL_BACKUP_CHECKPOINT, -errno);
     }
-    return kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_CHECKPOINT, xml,
-                                  ret_error);
+    return kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_CHECKPOINT, xml);
 }
 
-static int begin(const struct job *job, char **ret_error)
+static kmr_err begin(const struct job *job)
 {
     /* A frozen guest must not wait for the backup's file server. */
     KMR_CTL_FD_AUTO int copy = memfd_create("checkpoint", MFD_CLOEXEC);
@@ -366,7 +361,7 @@ static int begin(const struct job *job, char **ret_error)
                      sizeof(target));
         add_disk(xml, job, target, xmlDocGetRootElement(parent));
         if (kmr_image_ownership() == KMR_IMAGE_OWNER_STATIC &&
-            (err = create_scratch(job, target, ret_error))) {
+            (err = create_scratch(job, target))) {
             return err;
         }
         /* libvirt creates bitmaps only for this format. */
@@ -377,23 +372,21 @@ static int begin(const struct job *job, char **ret_error)
     }
     g_string_append(xml, "</disks></domainbackup>");
     if (tracked->len == 0) {
-        return begin_frozen(job, xml->str, NULL, ret_error);
+        return begin_frozen(job, xml->str, NULL);
     }
-    err = save_checkpoint(job, tracked->str, copy, ret_error);
-    return err ? err : begin_frozen(job, xml->str, checkpoint, ret_error);
+    TRY(save_checkpoint(job, tracked->str, copy));
+    return begin_frozen(job, xml->str, checkpoint);
 }
 
 /* Returns when the input ends, or when the scratch files must stop growing. */
-static void supervise(const struct job *job, char **ret_error)
+static kmr_err supervise(const struct job *job)
 {
     struct pollfd input = { .fd = STDIN_FILENO, .events = POLLIN };
 
     while (poll(&input, 1, POLL_MS) <= 0) {
-        if (kmr_ctl_free_space_check(job->scratch, job->scratch, 0,
-                                     ret_error)) {
-            return;
-        }
+        TRY(kmr_ctl_free_space_check(job->scratch, job->scratch, 0));
     }
+    return 0;
 }
 
 /* Prints the socket's path, and keeps the job until the input ends. */
@@ -409,13 +402,14 @@ static int backup_job_main(const struct kmr_ctl_args *args)
     setsid();
     signal(SIGTERM, SIG_IGN);
     signal(SIGPIPE, SIG_IGN);
-    if (clear_earlier_job(job.vm, &error) != 0) {
+    if (CATCH(&error, clear_earlier_job(job.vm)) != 0) {
         return kmr_ctl_error_exit_status(error);
     }
     job.own_scratch = g_ptr_array_new_with_free_func(delete_scratch);
-    if (read_domain(&job, &error) == 0 && begin(&job, &error) == 0) {
+    if (CATCH(&error, read_domain(&job)) == 0 &&
+        CATCH(&error, begin(&job)) == 0) {
         dprintf(STDOUT_FILENO, "%s", job.socket);
-        supervise(&job, &error);
+        CATCH(&error, supervise(&job));
     }
     abort_own_job(job.vm);
     g_ptr_array_unref(job.own_scratch);
@@ -427,10 +421,9 @@ static int backup_job_main(const struct kmr_ctl_args *args)
 
 /* ---- The caller's side ---- */
 
-int kmr_ctl_backup_job_start(const char *vm, const char *scratch,
-                             const char *path, const char *parent,
-                             struct kmr_ctl_backup_job *ret_job,
-                             char **ret_error)
+kmr_err kmr_ctl_backup_job_start(const char *vm, const char *scratch,
+                                 const char *path, const char *parent,
+                                 struct kmr_ctl_backup_job *ret_job)
 {
     struct kmr_ctl_backup_job job = { 0 };
     g_autoptr(GError) error = NULL;
@@ -454,15 +447,14 @@ int kmr_ctl_backup_job_start(const char *vm, const char *scratch,
                 G_SPAWN_CLOEXEC_PIPES,
             NULL, NULL, -1, -1, -1, NULL, NULL, 0, &job.pid, &job.input,
             &output, NULL, &error)) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
+        return kmr_ctl_fail(-EIO, "%s", error->message);
     }
     length =
         TEMP_FAILURE_RETRY(read(output, job.socket, sizeof(job.socket) - 1));
     close(output);
     if (length <= 0) {
         kmr_ctl_backup_job_end(&job);
-        return kmr_ctl_error_set(ret_error, -EIO,
-                                 "the backup job did not start");
+        return kmr_ctl_fail(-EIO, "the backup job did not start");
     }
     *ret_job = job;
     return 0;

@@ -12,6 +12,8 @@
 
 #include <glib.h>
 
+#include "kemarictl/util/error.h"
+
 /* An export has this bitmap if QEMU knows what changed since the parent. */
 #define KMR_CTL_BACKUP_JOB_BITMAP "changed"
 
@@ -27,10 +29,9 @@ struct kmr_ctl_backup_job {
  * NULL. Data that the guest overwrites meanwhile is kept in the directory
  * `scratch`. Returns 0, or -errno and a message to g_free().
  */
-int kmr_ctl_backup_job_start(const char *vm, const char *scratch,
-                             const char *path, const char *parent,
-                             struct kmr_ctl_backup_job *ret_job,
-                             char **ret_error);
+kmr_err kmr_ctl_backup_job_start(const char *vm, const char *scratch,
+                                 const char *path, const char *parent,
+                                 struct kmr_ctl_backup_job *ret_job);
 
 /* Ends a started job, and waits for its process. */
 void kmr_ctl_backup_job_end(struct kmr_ctl_backup_job *job);

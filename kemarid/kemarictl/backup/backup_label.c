@@ -13,23 +13,22 @@
 
 #define LABEL_MAX_BYTES 128u
 
-int kmr_ctl_backup_label_check_text(const char *text, char **ret_error)
+kmr_err kmr_ctl_backup_label_check_text(const char *text)
 {
     if (!*text || strlen(text) > LABEL_MAX_BYTES) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "a label must have 1 to %u bytes",
-                                 LABEL_MAX_BYTES);
+        return kmr_ctl_fail(-EINVAL, "a label must have 1 to %u bytes",
+                            LABEL_MAX_BYTES);
     }
     /* A byte order mark would not be read back. */
     if (!g_utf8_validate(text, -1, NULL) ||
         g_regex_match_simple("\\p{Cc}|^\\x{feff}", text, 0, 0)) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "a label must be one line of UTF-8, without control characters");
     }
     return kmr_ctl_backup_store_is_name(text)
-               ? kmr_ctl_error_set(ret_error, -EINVAL,
-                                   "a label must not look like a backup's name")
+               ? kmr_ctl_fail(-EINVAL,
+                              "a label must not look like a backup's name")
                : 0;
 }
 
@@ -48,48 +47,47 @@ static char *find(const char *store, const char *text)
     return NULL;
 }
 
-int kmr_ctl_backup_label_check_free(const char *store, const char *text,
-                                    const char *name, char **ret_error)
+kmr_err kmr_ctl_backup_label_check_free(const char *store, const char *text,
+                                        const char *name)
 {
     g_autofree char *owner = find(store, text);
 
     return !owner || g_strcmp0(owner, name) == 0
                ? 0
-               : kmr_ctl_error_set(ret_error, -EEXIST,
-                                   "%s has the label '%s' already; choose "
-                                   "another, or remove it with --unlabel",
-                                   owner, text);
+               : kmr_ctl_fail(-EEXIST,
+                              "%s has the label '%s' already; choose "
+                              "another, or remove it with --unlabel",
+                              owner, text);
 }
 
-int kmr_ctl_backup_label_resolve(const char *store, const char *text,
-                                 char **ret_name, char **ret_error)
+kmr_err kmr_ctl_backup_label_resolve(const char *store, const char *text,
+                                     char **ret_name)
 {
     char *name = kmr_ctl_backup_store_has(store, text) ? g_strdup(text)
                                                        : find(store, text);
 
     if (!name) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "there is no backup '%s' in %s; for the names "
-                                 "and labels, use `kemarictl backup --list`",
-                                 text, store);
+        return kmr_ctl_fail(-ENOENT,
+                            "there is no backup '%s' in %s; for the names "
+                            "and labels, use `kemarictl backup --list`",
+                            text, store);
     }
     *ret_name = name;
     return 0;
 }
 
-int kmr_ctl_backup_label_set(const char *store, const char *name,
-                             const char *text, char **ret_error)
+kmr_err kmr_ctl_backup_label_set(const char *store, const char *name,
+                                 const char *text)
 {
     g_autofree char *path = g_build_filename(store, name, NULL);
     g_autofree char *file = g_build_filename(path, KMR_CTL_BACKUP_LABEL, NULL);
     g_autofree char *line = text ? g_strconcat(text, "\n", NULL) : NULL;
 
     if (text) {
-        return kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_LABEL, line,
-                                      ret_error);
+        return kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_LABEL, line);
     }
     kmr_ctl_root_dir_remove(path, KMR_CTL_BACKUP_LABEL);
     return access(file, F_OK) == 0
-               ? kmr_ctl_error_set(ret_error, -EIO, "cannot remove %s", file)
+               ? kmr_ctl_fail(-EIO, "cannot remove %s", file)
                : 0;
 }

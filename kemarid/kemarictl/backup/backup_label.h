@@ -8,19 +8,21 @@
  * any line of text. The functions block, and follow error.h.
  */
 
+#include "kemarictl/util/error.h"
+
 /* Checks that `text` can be a label. */
-int kmr_ctl_backup_label_check_text(const char *text, char **ret_error);
+kmr_err kmr_ctl_backup_label_check_text(const char *text);
 
 /* Checks that no backup but the optional `name` has the label. */
-int kmr_ctl_backup_label_check_free(const char *store, const char *text,
-                                    const char *name, char **ret_error);
+kmr_err kmr_ctl_backup_label_check_free(const char *store, const char *text,
+                                        const char *name);
 
 /* Gets the name of the backup whose name or label is `text`, to g_free(). */
-int kmr_ctl_backup_label_resolve(const char *store, const char *text,
-                                 char **ret_name, char **ret_error);
+kmr_err kmr_ctl_backup_label_resolve(const char *store, const char *text,
+                                     char **ret_name);
 
 /* Replaces the label of the backup `name`, or removes it for NULL. */
-int kmr_ctl_backup_label_set(const char *store, const char *name,
-                             const char *text, char **ret_error);
+kmr_err kmr_ctl_backup_label_set(const char *store, const char *name,
+                                 const char *text);
 
 #endif

@@ -64,22 +64,19 @@ static void print_row(const json_t *backup)
            label);
 }
 
-int kmr_ctl_backup_list(const char *vm, const char *store,
-                        enum kmr_ctl_format format, char **ret_error)
+kmr_err kmr_ctl_backup_list(const char *vm, const char *store,
+                            enum kmr_ctl_format format)
 {
     g_autofree char *directory = g_utf8_make_valid(store, -1);
     json_auto_t *backups = json_array();
     g_auto(GStrv) names = NULL;
-    int err = kmr_ctl_backup_check_store(store, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_backup_check_store(store));
     /* A script must not take a mistyped name for a VM without backups. */
     if (!g_file_test(store, G_FILE_TEST_EXISTS)) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "%s has no backup there: %s does not exist",
-                                 vm, directory);
+        return kmr_ctl_fail(-ENOENT,
+                            "%s has no backup there: %s does not exist", vm,
+                            directory);
     }
     names = kmr_ctl_backup_store_list_all(store);
     for (char **name = names; *name; name++) {

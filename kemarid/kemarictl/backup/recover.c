@@ -92,7 +92,7 @@ static void make_copy(xmlNode *root, bool keeps_nics)
     }
 }
 
-static int build_definition(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err build_definition(struct kmr_ctl_operation *op)
 {
     const char *images = kmr_ctl_command_value(op->args, "--images");
     g_autofree char *directory =
@@ -101,11 +101,8 @@ static int build_definition(struct kmr_ctl_operation *op, char **ret_error)
     struct kmr_ctl_definition *new;
     struct kmr_domxml *dom;
     xmlNode *root;
-    int err = kmr_ctl_backup_store_domain(recovery->backup, &dom, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_backup_store_domain(recovery->backup, &dom));
     root = xmlDocGetRootElement(kmr_domxml_doc(dom));
     /* The backups of a renamed VM have its former name. */
     if (strcmp(kmr_domxml_name(dom), op->vm.name) != 0) {
@@ -130,53 +127,44 @@ static int build_definition(struct kmr_ctl_operation *op, char **ret_error)
     new->storage = KMR_CTL_STORAGE_REPLICATED;
     new->origin = g_strdup(op->vm.node);
     kmr_domxml_free(dom);
-    if ((err = kmr_ctl_definition_pin(new, NULL, ret_error)) ||
-        (err = kmr_ctl_definition_validate(new, ret_error))) {
-        return err;
-    }
-    return kmr_ctl_definition_conflict_check(new, ret_error);
+    TRY(kmr_ctl_definition_pin(new, NULL));
+    TRY(kmr_ctl_definition_validate(new));
+    return kmr_ctl_definition_conflict_check(new);
 }
 
 /* ---- The images ---- */
 
 /* Takes over `image`. */
-static int add_image(struct recovery *recovery,
-                     struct kmr_ctl_restore_image *image, char **ret_error)
+static kmr_err add_image(struct recovery *recovery,
+                         struct kmr_ctl_restore_image *image)
 {
     const char *path = kmr_ctl_restore_image_path(image);
 
     g_ptr_array_add(recovery->images, image);
     if (access(path, F_OK) == 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
-            "%s exists on %s, and is not overwritten; move it aside", path,
-            recovery->definition->origin);
+        return kmr_ctl_fail(
+            -EEXIST, "%s exists on %s, and is not overwritten; move it aside",
+            path, recovery->definition->origin);
     }
     printf("  %s is created\n", path);
     return 0;
 }
 
-static int plan_disk(struct recovery *recovery, const xmlNode *disk,
-                     char **ret_error)
+static kmr_err plan_disk(struct recovery *recovery, const xmlNode *disk)
 {
     g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *saved = NULL;
     struct kmr_ctl_restore_image *image;
     uint64_t bytes, room;
-    int err;
 
-    if ((err = kmr_ctl_backup_store_chain(recovery->backup, target, &saved,
-                                          &bytes, ret_error)) ||
-        (err = kmr_ctl_image_tool_measure(saved, &room, ret_error)) ||
-        (err = kmr_ctl_restore_image_disk(disk, true, recovery->backup, &image,
-                                          ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_backup_store_chain(recovery->backup, target, &saved, &bytes));
+    TRY(kmr_ctl_image_tool_measure(saved, &room));
+    TRY(kmr_ctl_restore_image_disk(disk, true, recovery->backup, &image));
     kmr_ctl_provision_add_size(recovery->provision.sizes, target, bytes, room);
-    return add_image(recovery, image, ret_error);
+    return add_image(recovery, image);
 }
 
-static int plan_images(struct recovery *recovery, char **ret_error)
+static kmr_err plan_images(struct recovery *recovery)
 {
     struct kmr_domxml *dom =
         kmr_ctl_definition_conflict_parse(recovery->definition);
@@ -187,11 +175,10 @@ static int plan_images(struct recovery *recovery, char **ret_error)
     int err = 0;
 
     while (!err && (disk = kmr_domxml_next_writable(dom, disk))) {
-        err = plan_disk(recovery, disk, ret_error);
+        err = plan_disk(recovery, disk);
     }
     if (!err && nvram && access(saved, F_OK) == 0) {
-        err = add_image(recovery, kmr_ctl_restore_image_nvram(nvram, saved),
-                        ret_error);
+        err = add_image(recovery, kmr_ctl_restore_image_nvram(nvram, saved));
     }
     kmr_domxml_free(dom);
     return err;
@@ -199,75 +186,72 @@ static int plan_images(struct recovery *recovery, char **ret_error)
 
 /* ---- The phases ---- */
 
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
     const char *name = kmr_ctl_command_value(op->args, "--as");
     struct recovery *recovery = op->state;
 
     if (!name) {
         return kmr_ctl_command_flag(op->args, "--new-macs")
-                   ? kmr_ctl_error_set(ret_error, -EINVAL,
-                                       "--new-macs needs --as")
+                   ? kmr_ctl_fail(-EINVAL, "--new-macs needs --as")
                    : 0;
     }
     if (!kmr_vm_id_is_domain_name(name)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "libvirt does not allow the name %s", name);
+        return kmr_ctl_fail(-EINVAL, "libvirt does not allow the name %s",
+                            name);
     }
     op->vm.name = recovery->vm = kmr_vm_id(name);
     return 0;
 }
 
-static int check_name(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err check_name(const struct kmr_ctl_vm *vm)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *old = NULL;
     struct kmr_ctl_local_domain domain;
-    int err = kmr_ctl_local_domain_get(vm->name, &domain, ret_error);
+    int err = kmr_ctl_local_domain_get(vm->name, &domain);
 
     /* The view does not show a damaged definition. */
     if (!err && (vm->has_resource || vm->has_site || vm->primary[0] ||
                  domain.persistent || domain.state != KMR_CTL_RUN_OFF ||
-                 kmr_ctl_definition_load(vm->name, &old, NULL) != -ENOENT)) {
-        return kmr_ctl_error_set(ret_error, -EEXIST,
-                                 "%s exists; choose a new name with --as, or "
-                                 "see: kemarictl restore --help",
-                                 vm->name);
+                 QUIETLY(kmr_ctl_definition_load(vm->name, &old)) != -ENOENT)) {
+        return kmr_ctl_fail(-EEXIST,
+                            "%s exists; choose a new name with --as, or "
+                            "see: kemarictl restore --help",
+                            vm->name);
     }
-    return err ? err : kmr_ctl_vm_resource_check_id(vm->name, NULL, ret_error);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_vm_resource_check_id(vm->name, NULL);
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct recovery *recovery = op->state;
     g_autofree char *store =
         kmr_ctl_backup_store_path(op->args->operands[1], op->args->operands[0]);
     g_autofree char *name = NULL;
-    int err;
 
-    if ((err = check_name(&op->vm, ret_error)) ||
-        (err = kmr_ctl_restore_choose(op->args, store, &name, ret_error)) ||
-        (err = kmr_ctl_restore_verify(store, name, ret_error))) {
-        return err;
-    }
+    TRY(check_name(&op->vm));
+    TRY(kmr_ctl_restore_choose(op->args, store, &name));
+    TRY(kmr_ctl_restore_verify(store, name));
     recovery->backup = g_build_filename(store, name, NULL);
     recovery->images =
         g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free);
     printf("Plan: %s is made from %s, with replicated disks.\n", op->vm.name,
            recovery->backup);
-    if ((err = build_definition(op, ret_error))) {
-        return err;
-    }
+    TRY(build_definition(op));
     recovery->provision = (struct kmr_ctl_provision){
         .xml = recovery->definition->xml,
         .source = op->vm.node,
         .replicated = true,
         .sizes = json_object(),
     };
-    err = plan_images(recovery, ret_error);
-    return err ? err : kmr_ctl_provision(&recovery->provision, ret_error);
+    TRY(plan_images(recovery));
+    return kmr_ctl_provision(&recovery->provision);
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct recovery *recovery = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
@@ -275,19 +259,19 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     int err = 0;
 
     for (unsigned i = 0; !err && i < recovery->images->len; i++) {
-        err = kmr_ctl_restore_image_unpack(images[i], ret_error);
+        err = kmr_ctl_restore_image_unpack(images[i]);
     }
     recovery->provision.apply = true;
-    err = err ? err : kmr_ctl_provision(&recovery->provision, ret_error);
+    err = err ? err : kmr_ctl_provision(&recovery->provision);
     kmr_ctl_operation_hold_signals(true);
     for (unsigned i = 0; !err && i < recovery->images->len; i++) {
-        err = kmr_ctl_restore_image_replace(images[i], ret_error);
+        err = kmr_ctl_restore_image_replace(images[i]);
     }
-    if (err ||
-        (err = kmr_ctl_definition_set(recovery->definition, ret_error)) ||
-        (err = kmr_ctl_records_accept_images(vm, ret_error))) {
+    if (err) {
         return err;
     }
+    TRY(kmr_ctl_definition_set(recovery->definition));
+    TRY(kmr_ctl_records_accept_images(vm));
     printf("%s is defined. To boot it, run: kemarictl start %s\n", vm->name,
            vm->name);
     return 0;

@@ -77,8 +77,7 @@ static bool is_foreign(const struct kmr_ctl_restore *restore)
                   kmr_domxml_uuid(restore->saved)) != 0;
 }
 
-static int read_vm(const struct kmr_ctl_vm *vm, struct kmr_domxml **ret_dom,
-                   char **ret_error)
+static kmr_err read_vm(const struct kmr_ctl_vm *vm, struct kmr_domxml **ret_dom)
 {
     const char *xml = vm->definition->xml;
     struct kmr_domxml_error error;
@@ -86,35 +85,33 @@ static int read_vm(const struct kmr_ctl_vm *vm, struct kmr_domxml **ret_dom,
 
     /* The next start would resume that memory on the restored disks. */
     if (kmr_saved_state_exists(vm->name)) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "%s has a saved state; repeat the interrupted "
-                                 "`kemarictl adopt` or `release` first",
-                                 vm->name);
+        return kmr_ctl_fail(-EBUSY,
+                            "%s has a saved state; repeat the interrupted "
+                            "`kemarictl adopt` or `release` first",
+                            vm->name);
     }
     err = kmr_domxml_read_text(xml, strlen(xml), vm->name, ret_dom, &error);
-    return err ? kmr_ctl_error_set(ret_error, err, "%s", error.text) : 0;
+    return err ? kmr_ctl_fail(err, "%s", error.text) : 0;
 }
 
-int kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm)
 {
     struct kmr_domxml *dom = NULL;
     int err;
 
     if (vm->definition->storage == KMR_CTL_STORAGE_RESERVED) {
-        return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                 "%s has reserved disks, and so can have no "
-                                 "second site",
-                                 vm->name);
+        return kmr_ctl_fail(-ENOTSUP,
+                            "%s has reserved disks, and so can have no "
+                            "second site",
+                            vm->name);
     }
-    if ((err = read_vm(vm, &dom, ret_error))) {
-        return err;
-    }
+    TRY(read_vm(vm, &dom));
     FOR_EACH_DISK(disk, dom) {
         g_autofree char *path = kmr_ctl_chain_location(disk);
 
         if (!err && (!path || kmr_xml_child(disk, "shareable"))) {
-            err = kmr_ctl_error_set(
-                ret_error, -ENOTSUP,
+            err = kmr_ctl_fail(
+                -ENOTSUP,
                 "disk %s of %s could not be restored, because it is %s",
                 target_of(disk), vm->name,
                 path ? "shareable"
@@ -125,31 +122,29 @@ int kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm, char **ret_error)
     return err;
 }
 
-int kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
-                          struct kmr_ctl_restore *restore, char **ret_error)
+kmr_err kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
+                              struct kmr_ctl_restore *restore)
 {
     g_autofree char *path =
         g_build_filename(restore->store, restore->name, NULL);
     int err;
 
     if (!restore->dom &&
-        ((err = read_vm(vm, &restore->dom, ret_error)) ||
-         (err =
-              kmr_ctl_backup_store_domain(path, &restore->saved, ret_error)))) {
+        ((err = read_vm(vm, &restore->dom)) ||
+         (err = kmr_ctl_backup_store_domain(path, &restore->saved)))) {
         return err;
     }
     if (is_foreign(restore)) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "%s has another UUID than in %s; undefine it, and define it again",
             vm->name, path);
     }
     if (!has_disks_of(restore->dom, restore->saved) ||
         !has_disks_of(restore->saved, restore->dom)) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "%s has other disks than in %s; run: kemarictl edit %s", vm->name,
-            path, vm->name);
+        return kmr_ctl_fail(
+            -EINVAL, "%s has other disks than in %s; run: kemarictl edit %s",
+            vm->name, path, vm->name);
     }
     return 0;
 }
@@ -176,9 +171,8 @@ static struct kmr_ctl_replica own_replica(const struct kmr_ctl_vm *vm,
 }
 
 /* The local copy of a disk that is not restored replaces all its replicas. */
-static int skip_disk(struct kmr_ctl_operation *op,
-                     const struct kmr_ctl_replica *own, const xmlNode *disk,
-                     char **ret_error)
+static kmr_err skip_disk(struct kmr_ctl_operation *op,
+                         const struct kmr_ctl_replica *own, const xmlNode *disk)
 {
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = NULL;
     const struct kmr_ctl_vm *vm = &op->vm;
@@ -189,17 +183,17 @@ static int skip_disk(struct kmr_ctl_operation *op,
     }
     /* While the marker is set, force-boot is refused. */
     if (!own->current && vm->generation != 0 && !vm->unfinished.enforced) {
-        err = kmr_ctl_error_set(
-            ret_error, -ESTALE,
+        err = kmr_ctl_fail(
+            -ESTALE,
             "it is stale; start the node with the newest data, or see: "
             "kemarictl force-boot %s",
             vm->name);
-    } else if (!(err = kmr_ctl_chain_open(disk, &chain, ret_error))) {
+    } else if (!(err = kmr_ctl_chain_open(disk, &chain))) {
         kmr_ctl_operation_loses(op, "  %s may be stale or changed on %s",
                                 target_of(disk), vm->node);
     }
     return kmr_ctl_error_prefix(
-        ret_error, err,
+        err,
         "%s is not restored, so %s needs its image on %s: ", target_of(disk),
         vm->name, vm->node);
 }
@@ -222,9 +216,8 @@ static bool is_saved(const struct kmr_ctl_restore *restore, const xmlNode *disk)
             access(image, F_OK) == 0 || errno != ENOENT);
 }
 
-static int plan_disks(struct kmr_ctl_operation *op,
-                      struct kmr_ctl_restore *restore, const char *path,
-                      char **ret_error)
+static kmr_err plan_disks(struct kmr_ctl_operation *op,
+                          struct kmr_ctl_restore *restore, const char *path)
 {
     g_autofree char *saved = g_build_filename(path, KMR_CTL_BACKUP_NVRAM, NULL);
     g_autofree char *nvram = kmr_ctl_replica_images_nvram(restore->dom);
@@ -240,13 +233,12 @@ static int plan_disks(struct kmr_ctl_operation *op,
             printf("  %s is NOT %s, and keeps its data\n", target,
                    is_wanted(restore, disk) ? "in the backup" : "selected");
             restore->partial = true;
-            err =
-                replicated ? skip_disk(op, &restore->own, disk, ret_error) : 0;
+            err = replicated ? skip_disk(op, &restore->own, disk) : 0;
         } else if (kmr_xml_child(disk, "shareable")) {
             printf("  %s is NOT restored: other VMs may be using it\n", target);
             restore->partial = true;
         } else if (!(err = kmr_ctl_restore_image_disk(disk, replicated, path,
-                                                      &image, ret_error))) {
+                                                      &image))) {
             printf("  %s replaces %s\n", target,
                    kmr_ctl_restore_image_path(image));
             g_ptr_array_add(restore->images, image);
@@ -262,14 +254,13 @@ static int plan_disks(struct kmr_ctl_operation *op,
         }
     }
     if (restore->images->len == 0 && restore->disk) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT, "--disk: %s has no disk %s that %s can restore",
-            op->vm.name, restore->disk, path);
+        return kmr_ctl_fail(-ENOENT,
+                            "--disk: %s has no disk %s that %s can restore",
+                            op->vm.name, restore->disk, path);
     }
     if (restore->images->len == 0) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "%s has none of the disks in %s", op->vm.name,
-                                 path);
+        return kmr_ctl_fail(-ENOENT, "%s has none of the disks in %s",
+                            op->vm.name, path);
     }
     if (nvram && !restore->disk && access(saved, F_OK) == 0) {
         printf("  the UEFI variables replace %s\n", nvram);
@@ -279,40 +270,33 @@ static int plan_disks(struct kmr_ctl_operation *op,
     return 0;
 }
 
-int kmr_ctl_restore_choose(const struct kmr_ctl_args *args, const char *store,
-                           char **ret_name, char **ret_error)
+kmr_err kmr_ctl_restore_choose(const struct kmr_ctl_args *args,
+                               const char *store, char **ret_name)
 {
     const char *from = kmr_ctl_command_value(args, "--from");
-    int err;
 
     kmr_ctl_backup_store_watch(store);
-    if ((err = kmr_ctl_root_dir_check(store, NULL, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_root_dir_check(store, NULL));
     if (from) {
-        return kmr_ctl_backup_label_resolve(store, from, ret_name, ret_error);
+        return kmr_ctl_backup_label_resolve(store, from, ret_name);
     }
     *ret_name = kmr_ctl_backup_store_newest(store);
-    return *ret_name ? 0
-                     : kmr_ctl_error_set(ret_error, -ENOENT, "%s has no backup",
-                                         store);
+    return *ret_name ? 0 : kmr_ctl_fail(-ENOENT, "%s has no backup", store);
 }
 
-int kmr_ctl_restore_verify(const char *store, const char *name,
-                           char **ret_error)
+kmr_err kmr_ctl_restore_verify(const char *store, const char *name)
 {
     g_autofree char *damage = NULL;
     int err;
 
     if (!kmr_ctl_backup_store_has(store, name)) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
-            "there is no backup %s; for the names, run: ls %s", name, store);
+        return kmr_ctl_fail(-ENOENT,
+                            "there is no backup %s; for the names, run: ls %s",
+                            name, store);
     }
-    err = kmr_ctl_backup_store_verify(store, name, &damage);
-    return err ? kmr_ctl_error_set(ret_error, err,
-                                   "%s; choose another backup with --from",
-                                   damage)
+    err = CATCH(&damage, kmr_ctl_backup_store_verify(store, name));
+    return err ? kmr_ctl_fail(err, "%s; choose another backup with --from",
+                              damage)
                : 0;
 }
 
@@ -339,33 +323,28 @@ static bool can_roll_back(const struct kmr_ctl_vm *vm,
            access(restore->store, W_OK) == 0;
 }
 
-int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
-                         struct kmr_ctl_restore *restore, char **ret_error)
+kmr_err kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
+                             struct kmr_ctl_restore *restore)
 {
     g_autofree char *path =
         g_build_filename(restore->store, restore->name, NULL);
     GString *named = restore->named = g_string_new(NULL);
-    int err;
 
     restore->images =
         g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free);
     restore->own = own_replica(&op->vm, restore);
     op->needs_node = op->vm.definition->storage == KMR_CTL_STORAGE_REPLICATED;
-    if ((err = read_vm(&op->vm, &restore->dom, ret_error)) ||
-        (err = kmr_ctl_restore_replicas_check_node(&op->vm, ret_error)) ||
-        (err = kmr_ctl_restore_replicas_judge(&op->vm, &restore->own, named,
-                                              ret_error)) ||
-        (err = kmr_ctl_restore_verify(restore->store, restore->name,
-                                      ret_error)) ||
-        (err = kmr_ctl_backup_store_domain(path, &restore->saved, ret_error)) ||
-        (err = plan_disks(op, restore, path, ret_error))) {
-        return err;
-    }
+    TRY(read_vm(&op->vm, &restore->dom));
+    TRY(kmr_ctl_restore_replicas_check_node(&op->vm));
+    TRY(kmr_ctl_restore_replicas_judge(&op->vm, &restore->own, named));
+    TRY(kmr_ctl_restore_verify(restore->store, restore->name));
+    TRY(kmr_ctl_backup_store_domain(path, &restore->saved));
+    TRY(plan_disks(op, restore, path));
     /* Other disks would either stay partly written, or not be undone. */
     if (is_kept(&op->vm, restore) &&
         !kmr_ctl_undo_point_matches(restore->store, restore->earlier,
                                     restore->images)) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     restore->rolls_back &= can_roll_back(&op->vm, restore);
     if (named->len > 0) {
@@ -380,31 +359,29 @@ int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
  * Each step can take hours. Meanwhile the guest may move, a node may return,
  * and someone may start the VM.
  */
-static int check_again(struct kmr_ctl_vm *vm,
-                       const struct kmr_ctl_restore *restore, char **ret_error)
+static kmr_err check_again(struct kmr_ctl_vm *vm,
+                           const struct kmr_ctl_restore *restore)
 {
     g_autoptr(GString) losses = g_string_new(NULL);
     struct kmr_ctl_vm_resource resource;
     g_auto(GStrv) lines = NULL;
     int err;
 
-    if ((err = kmr_ctl_vm_resource_get(vm->name, &resource, ret_error)) ||
-        (err = kmr_ctl_vm_refresh(vm, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_resource_get(vm->name, &resource));
+    TRY(kmr_ctl_vm_refresh(vm));
     /* Each boot changes the record, and outdates the comparison. */
     if (resource.enabled || resource.active ||
         (restore->undo && vm->generation != restore->generation)) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "%s was enabled during the restore; repeat the command", vm->name);
+        return kmr_ctl_fail(
+            -EBUSY, "%s was enabled during the restore; repeat the command",
+            vm->name);
     }
-    err = kmr_ctl_restore_replicas_judge(vm, &restore->own, losses, ret_error);
+    err = kmr_ctl_restore_replicas_judge(vm, &restore->own, losses);
     lines = g_strsplit(losses->str, "\n", -1);
     for (char **line = lines; !err && *line; line++) {
         if (!strstr(restore->named->str, *line)) {
-            err = kmr_ctl_error_set(
-                ret_error, -EAGAIN,
+            err = kmr_ctl_fail(
+                -EAGAIN,
                 "the plan for %s did not say this; to accept it, repeat the "
                 "command:\n%s",
                 vm->name, *line);
@@ -413,42 +390,38 @@ static int check_again(struct kmr_ctl_vm *vm,
     return err;
 }
 
-static int unpack(const struct kmr_ctl_restore *restore, char **ret_error)
+static kmr_err unpack(const struct kmr_ctl_restore *restore)
 {
     int err = 0;
 
     for (unsigned i = 0; !err && i < restore->images->len; i++) {
-        err =
-            kmr_ctl_restore_image_unpack(restore->images->pdata[i], ret_error);
+        err = kmr_ctl_restore_image_unpack(restore->images->pdata[i]);
     }
     return err;
 }
 
-static int keep_differences(struct kmr_ctl_vm *vm,
-                            struct kmr_ctl_restore *restore, char **ret_error)
+static kmr_err keep_differences(struct kmr_ctl_vm *vm,
+                                struct kmr_ctl_restore *restore)
 {
     uint64_t bytes = 0;
     int err = 0;
 
     /* This waits until the record shows the stop. */
-    kmr_ctl_vm_check_images(vm, NULL);
-    if ((err = kmr_ctl_vm_refresh(vm, ret_error))) {
-        return err;
-    }
+    QUIETLY(kmr_ctl_vm_check_images(vm));
+    TRY(kmr_ctl_vm_refresh(vm));
     restore->generation = vm->generation;
     if (!can_roll_back(vm, restore)) {
-        return kmr_ctl_error_set(ret_error, -ESTALE,
-                                 "this node lacks the guest's last state");
+        return kmr_ctl_fail(-ESTALE, "this node lacks the guest's last state");
     }
     for (unsigned i = 0; !err && i < restore->images->len; i++) {
-        err = kmr_ctl_restore_image_check(restore->images->pdata[i], ret_error);
+        err = kmr_ctl_restore_image_check(restore->images->pdata[i]);
     }
-    if (err ||
-        (!is_kept(vm, restore) &&
-         (err = kmr_ctl_undo_point_make(vm, restore->store, restore->name,
-                                        restore->images, &restore->undo, &bytes,
-                                        ret_error)))) {
+    if (err) {
         return err;
+    }
+    if (!is_kept(vm, restore)) {
+        TRY(kmr_ctl_undo_point_make(vm, restore->store, restore->name,
+                                    restore->images, &restore->undo, &bytes));
     }
     /* An attempt without its marker has either changed nothing, or all. */
     if (restore->earlier && bytes == 0) {
@@ -462,68 +435,71 @@ static int keep_differences(struct kmr_ctl_vm *vm,
     return 0;
 }
 
-static int stop_and_keep(struct kmr_ctl_vm *vm, struct kmr_ctl_restore *restore,
-                         char **ret_error)
+static kmr_err stop_and_keep(struct kmr_ctl_vm *vm,
+                             struct kmr_ctl_restore *restore)
 {
     g_autoptr(GDateTime) now = g_date_time_new_now_utc();
     g_autofree char *suffix =
         g_date_time_format(now, ".before-restore-%Y%m%dT%H%M%S.%fZ");
     g_autofree char *obstacle = NULL;
-    int err = kmr_ctl_vm_stop(vm, ret_error);
+    int err = kmr_ctl_vm_stop(vm);
 
     restore->own = own_replica(vm, restore);
-    err = err ? err : kmr_ctl_vm_check_no_writer(vm, ret_error);
-    err = err ? err : check_again(vm, restore, ret_error);
+    err = err ? err : kmr_ctl_vm_check_no_writer(vm);
+    err = err ? err : check_again(vm, restore);
     if (!err && restore->rolls_back) {
         /* Damage is a reason for a restore, so it must not prevent one. */
-        if (keep_differences(vm, restore, &obstacle) != 0) {
+        if (CATCH(&obstacle, keep_differences(vm, restore)) != 0) {
             printf("%s: %s; keeping its whole images instead, without an undo "
                    "point\n",
                    vm->name, obstacle);
         }
-        err = check_again(vm, restore, ret_error);
-        err = err ? err : unpack(restore, ret_error);
+        err = check_again(vm, restore);
+        err = err ? err : unpack(restore);
     }
     for (unsigned i = 0; !err && i < restore->images->len; i++) {
         err = kmr_ctl_restore_image_keep(restore->images->pdata[i],
-                                         restore->store, suffix, ret_error);
+                                         restore->store, suffix);
     }
     if (!err && vm->resource.restoring[0] && !restore->undo) {
         printf("%s: its data may be partly restored; the original of each "
                "disk is the first that was kept\n",
                vm->name);
     }
-    return err ? err : check_again(vm, restore, ret_error);
+    if (err) {
+        return err;
+    }
+    return check_again(vm, restore);
 }
 
 /* This spares the guest a shutdown after which its disks would be refused. */
-static int check_no_lost_writer(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err check_no_lost_writer(struct kmr_ctl_vm *vm)
 {
-    int err = kmr_ctl_vm_refresh(vm, ret_error);
+    int err = kmr_ctl_vm_refresh(vm);
     const char *node = vm->pair->lost_writer;
 
     return err || !*node
                ? err
-               : kmr_ctl_error_set(
-                     ret_error, -EBUSY,
+               : kmr_ctl_fail(
+                     -EBUSY,
                      "%s ran %s, and is not confirmed dead; bring it back, or "
                      "turn it off and run: pcs stonith confirm %s",
                      node, vm->name, node);
 }
 
-int kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
-                          struct kmr_ctl_restore *restore, char **ret_error)
+kmr_err kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
+                              struct kmr_ctl_restore *restore)
 {
     bool enabled = vm->resource.enabled;
-    int err = restore->rolls_back ? 0 : unpack(restore, ret_error);
+    int err = restore->rolls_back ? 0 : unpack(restore);
 
     /* A node may have been lost since the plan. */
-    err = err ? err : check_no_lost_writer(vm, ret_error);
-    if (!err && (err = stop_and_keep(vm, restore, ret_error)) && enabled &&
-        kmr_ctl_vm_resource_enable(vm->name, true, NULL) == 0) {
+    err = err ? err : check_no_lost_writer(vm);
+    if (!err && (err = stop_and_keep(vm, restore)) && enabled &&
+        QUIETLY(kmr_ctl_vm_resource_enable(vm->name, true)) == 0) {
         printf("%s: the resource is enabled again\n", vm->name);
     }
-    return kmr_ctl_error_prefix(ret_error, err, "no disk was changed: ");
+    return kmr_ctl_error_prefix(err, "no disk was changed: ");
 }
 
 static bool replaces_nvram(const struct kmr_ctl_restore *restore)
@@ -539,32 +515,31 @@ static bool replaces_nvram(const struct kmr_ctl_restore *restore)
     return false;
 }
 
-int kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
-                            const struct kmr_ctl_restore *restore,
-                            char **ret_error)
+kmr_err kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
+                                const struct kmr_ctl_restore *restore)
 {
-    int err = kmr_ctl_vm_resource_set_restoring(vm->name, vm->node, ret_error);
+    int err = kmr_ctl_vm_resource_set_restoring(vm->name, vm->node);
 
     /* A start may have come just before the parameter. */
-    err = err ? err : check_again(vm, restore, ret_error);
+    err = err ? err : check_again(vm, restore);
     /* Each former owner is stopped or fenced, and the boot reserves again. */
     if (!err && vm->definition->storage == KMR_CTL_STORAGE_RESERVED) {
-        err =
-            kmr_ctl_reservation_run("release", vm->definition->xml, ret_error);
+        err = kmr_ctl_reservation_run("release", vm->definition->xml);
     }
     for (unsigned i = 0; !err && i < restore->images->len; i++) {
-        err =
-            kmr_ctl_restore_image_replace(restore->images->pdata[i], ret_error);
+        err = kmr_ctl_restore_image_replace(restore->images->pdata[i]);
     }
-    if (err ||
-        (vm->replicated && (err = check_again(vm, restore, ret_error))) ||
-        (replaces_nvram(restore) &&
-         (err = kmr_ctl_nvram_replaced(vm, ret_error))) ||
-        (err = kmr_ctl_restore_replicas_select(vm, restore->partial,
-                                               ret_error))) {
+    if (err) {
         return err;
     }
-    return kmr_ctl_vm_resource_set_restoring(vm->name, NULL, ret_error);
+    if (vm->replicated) {
+        TRY(check_again(vm, restore));
+    }
+    if (replaces_nvram(restore)) {
+        TRY(kmr_ctl_nvram_replaced(vm));
+    }
+    TRY(kmr_ctl_restore_replicas_select(vm, restore->partial));
+    return kmr_ctl_vm_resource_set_restoring(vm->name, NULL);
 }
 
 void kmr_ctl_restore_clear(void *state)
@@ -656,8 +631,7 @@ static bool earlier_had(const struct kmr_ctl_operation *op, const char *option)
 }
 
 /* The other disks of an interrupted restore may be partly written. */
-static int check_covers_earlier(const struct kmr_ctl_operation *op,
-                                char **ret_error)
+static kmr_err check_covers_earlier(const struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_restore *restore = op->state;
     g_autofree char *option = g_strconcat("--disk=", restore->disk, NULL);
@@ -665,7 +639,7 @@ static int check_covers_earlier(const struct kmr_ctl_operation *op,
     return !restore->disk || !op->vm.unfinished.enforced ||
                    earlier_had(op, option)
                ? 0
-               : kmr_ctl_operation_refuse(op, ret_error);
+               : kmr_ctl_operation_refuse(op);
 }
 
 static bool is_undo(const struct kmr_ctl_operation *op)
@@ -673,33 +647,30 @@ static bool is_undo(const struct kmr_ctl_operation *op)
     return kmr_ctl_command_flag(op->args, "--undo");
 }
 
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
     return is_undo(op) && kmr_ctl_command_value(op->args, "--from")
-               ? kmr_ctl_error_set(ret_error, -EINVAL,
-                                   "--undo and --from exclude each other")
+               ? kmr_ctl_fail(-EINVAL, "--undo and --from exclude each other")
                : 0;
 }
 
-static int choose(const struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err choose(const struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_restore *restore = op->state;
 
     if (!is_undo(op)) {
-        return kmr_ctl_restore_choose(op->args, restore->store, &restore->name,
-                                      ret_error);
+        return kmr_ctl_restore_choose(op->args, restore->store, &restore->name);
     }
     kmr_ctl_backup_store_watch(restore->store);
     /* The store still names the undo point of the restore before that one. */
     if (op->resuming && !restore->earlier && !earlier_had(op, "--undo")) {
-        return kmr_ctl_error_prefix(ret_error,
-                                    kmr_ctl_operation_refuse(op, ret_error),
+        return kmr_ctl_error_prefix(kmr_ctl_operation_refuse(op),
                                     "there is no undo point: ");
     }
-    return kmr_ctl_undo_point_last(restore->store, &restore->name, ret_error);
+    return kmr_ctl_undo_point_last(restore->store, &restore->name);
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     bool chosen = is_undo(op) || kmr_ctl_command_value(op->args, "--from");
     const char *vm = op->vm.name;
@@ -712,23 +683,18 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     restore->earlier =
         kmr_ctl_undo_point_of(&op->vm.unfinished, restore->store);
     restore->rolls_back = true;
-    if ((err = check_covers_earlier(op, ret_error)) ||
-        (err = check_no_lost_writer(&op->vm, ret_error)) ||
-        (err = choose(op, ret_error))) {
-        return err;
-    }
+    TRY(check_covers_earlier(op));
+    TRY(check_no_lost_writer(&op->vm));
+    TRY(choose(op));
     g_strlcpy(op->record.undo, op->vm.unfinished.undo, sizeof(op->record.undo));
-    if ((err = kmr_ctl_site_record_check_boot(vm, &obstacle)) &&
+    if ((err = CATCH(&obstacle, kmr_ctl_site_record_check_boot(vm))) &&
         op->vm.primary[0]) {
-        return kmr_ctl_error_set(ret_error, err, "%s could not boot again: %s",
-                                 vm, obstacle);
+        return kmr_ctl_fail(err, "%s could not boot again: %s", vm, obstacle);
     }
-    if ((err = kmr_ctl_restore_plan(op, restore, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_restore_plan(op, restore));
     if (is_doubtful(op, restore) && !chosen) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
+        return kmr_ctl_fail(
+            -EEXIST,
             "this may be the wrong backup of %s; to use it anyway, add "
             "--from=%s",
             vm, restore->name);
@@ -752,7 +718,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
  * Says how to go back, before a disk changes. An undo leaves the store's choice
  * as it is, so that to repeat it is not to undo it.
  */
-static int announce_undo(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err announce_undo(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_restore *restore = op->state;
     int err;
@@ -761,15 +727,14 @@ static int announce_undo(struct kmr_ctl_operation *op, char **ret_error)
         return 0;
     }
     if (!is_undo(op) &&
-        (err = kmr_ctl_undo_point_set_last(restore->store, restore->undo,
-                                           ret_error))) {
+        (err = kmr_ctl_undo_point_set_last(restore->store, restore->undo))) {
         return err;
     }
     kmr_ctl_undo_point_advise(op, restore->undo);
-    return kmr_ctl_unfinished_record(&op->record, ret_error);
+    return kmr_ctl_unfinished_record(&op->record);
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_restore *restore = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
@@ -778,18 +743,14 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
 
     /* The earlier attempt may have stopped the guest. */
     op->unfinished = op->resuming;
-    if ((err = kmr_ctl_restore_stage(vm, restore, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_restore_stage(vm, restore));
     op->unfinished = true;
-    if ((err = announce_undo(op, ret_error)) ||
-        (err = kmr_ctl_restore_replace(vm, restore, ret_error))) {
-        return err;
-    }
-    if (kmr_ctl_site_record_check_boot(vm->name, &obstacle) != 0) {
+    TRY(announce_undo(op));
+    TRY(kmr_ctl_restore_replace(vm, restore));
+    if (CATCH(&obstacle, kmr_ctl_site_record_check_boot(vm->name)) != 0) {
         printf("%s: restored from %s; it stays off: %s\n", vm->name,
                restore->name, obstacle);
-    } else if (!(err = kmr_ctl_operation_boot(op, ret_error))) {
+    } else if (!(err = kmr_ctl_operation_boot(op))) {
         printf("%s: restored from %s; to follow its synchronization: kemarictl "
                "protect %s\n",
                vm->name, restore->name, vm->name);

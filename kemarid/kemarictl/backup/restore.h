@@ -8,6 +8,7 @@
  */
 
 #include "hypervisor/domxml.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/operation.h"
 
 #define KMR_CTL_RESTORE_FROM_OPTION                                         \
@@ -35,32 +36,30 @@ struct kmr_ctl_restore {
  * Gets the name of the backup that --from selects in `store`, or else of the
  * newest one, to g_free().
  */
-int kmr_ctl_restore_choose(const struct kmr_ctl_args *args, const char *store,
-                           char **ret_name, char **ret_error);
+kmr_err kmr_ctl_restore_choose(const struct kmr_ctl_args *args,
+                               const char *store, char **ret_name);
 
 /* Checks that the backup exists, and is intact. */
-int kmr_ctl_restore_verify(const char *store, const char *name,
-                           char **ret_error);
+kmr_err kmr_ctl_restore_verify(const char *store, const char *name);
 
 /* Checks that the VM's configuration allows a restore of all its disks. */
-int kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm);
 
 /* Checks that the backup has the VM's UUID, and exactly its disks. */
-int kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
-                          struct kmr_ctl_restore *restore, char **ret_error);
+kmr_err kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
+                              struct kmr_ctl_restore *restore);
 
 /* Verifies the backup, and prints the plan with its losses of replicas. */
-int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
-                         struct kmr_ctl_restore *restore, char **ret_error);
+kmr_err kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
+                             struct kmr_ctl_restore *restore);
 
 /* Stops the VM, and keeps its data. No disk is changed. */
-int kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
-                          struct kmr_ctl_restore *restore, char **ret_error);
+kmr_err kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
+                              struct kmr_ctl_restore *restore);
 
 /* Then replaces the disks. The VM stays disabled. */
-int kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
-                            const struct kmr_ctl_restore *restore,
-                            char **ret_error);
+kmr_err kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
+                                const struct kmr_ctl_restore *restore);
 
 /* Frees the members of a struct kmr_ctl_restore. */
 void kmr_ctl_restore_clear(void *state);

@@ -23,14 +23,13 @@ static bool needs_new_origin(const struct kmr_ctl_vm *vm)
            g_strcmp0(vm->definition->origin, vm->node) != 0;
 }
 
-int kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm,
-                                        char **ret_error)
+kmr_err kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm)
 {
     /* While the marker is set, no other command could replace a lost origin. */
     if (needs_new_origin(vm) &&
         (!vm->unfinished.enforced || vm->definition->file)) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
+        return kmr_ctl_fail(
+            -ESTALE,
             "%s has never run here; run the restore on its origin, %s, or "
             "change the origin",
             vm->name, vm->definition->origin);
@@ -39,8 +38,8 @@ int kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm,
 }
 
 /* `discard` needs a running guest, and `force-boot` a good local replica. */
-static int refuse_diverged(const struct kmr_ctl_vm *vm, const char *node,
-                           bool complete, char **ret_error)
+static kmr_err refuse_diverged(const struct kmr_ctl_vm *vm, const char *node,
+                               bool complete)
 {
     g_autofree char *choice = NULL;
 
@@ -51,16 +50,16 @@ static int refuse_diverged(const struct kmr_ctl_vm *vm, const char *node,
         choice = g_strdup_printf(", or on %s: kemarictl force-boot %s",
                                  vm->node, vm->name);
     }
-    return kmr_ctl_error_set(
-        ret_error, -EBUSY,
+    return kmr_ctl_fail(
+        -EBUSY,
         "the replica on %s has data of its own, which the restore of %s "
         "would overwrite; move its images aside%s",
         node, vm->name, choice ? choice : "");
 }
 
-int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
-                                   const struct kmr_ctl_replica *own,
-                                   GString *losses, char **ret_error)
+kmr_err kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
+                                       const struct kmr_ctl_replica *own,
+                                       GString *losses)
 {
     bool complete = own->current && own->intact;
     /* An earlier attempt has kept the local replica, and then changed it. */
@@ -76,14 +75,14 @@ int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
         if (other->current && other->reported && !complete &&
             !(other->unusable && own->intact && !own->empty) &&
             (!own->current || (!begun && (own->empty || other->intact)))) {
-            return kmr_ctl_error_set(
-                ret_error, -ESTALE,
+            return kmr_ctl_fail(
+                -ESTALE,
                 "%s lacks the newest data of %s, and so could not keep it; "
                 "run the restore on %s",
                 vm->node, vm->name, other->node);
         }
         if (other->diverged) {
-            return refuse_diverged(vm, other->node, complete, ret_error);
+            return refuse_diverged(vm, other->node, complete);
         }
         if (!complete ||
             (other->current && other->reported && !other->intact)) {
@@ -105,8 +104,7 @@ int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
     return 0;
 }
 
-int kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, bool partial,
-                                    char **ret_error)
+kmr_err kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, bool partial)
 {
     struct kmr_ctl_definition moved = *vm->definition;
 
@@ -115,8 +113,8 @@ int kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, bool partial,
         return kmr_ctl_client_call(KMR_ARGV("force-boot", vm->name,
                                             "--accept-data-loss",
                                             partial ? NULL : "--restored"),
-                                   FORCE_BOOT_TIMEOUT_MS, NULL, ret_error);
+                                   FORCE_BOOT_TIMEOUT_MS, NULL);
     }
     moved.origin = vm->node;
-    return needs_new_origin(vm) ? kmr_ctl_definition_set(&moved, ret_error) : 0;
+    return needs_new_origin(vm) ? kmr_ctl_definition_set(&moved) : 0;
 }

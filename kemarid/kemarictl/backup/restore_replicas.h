@@ -7,26 +7,25 @@
  * one is kept. These functions need the VM's definition, and follow error.h.
  */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/vm.h"
 
 /* Checks that the guest could boot from a replica on this node. */
-int kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm,
-                                        char **ret_error);
+kmr_err kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm);
 
 /*
  * Fails if another node could keep more than `own`, the local replica.
  * Otherwise adds a line to `losses` for each replica that may have data of its
  * own.
  */
-int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
-                                   const struct kmr_ctl_replica *own,
-                                   GString *losses, char **ret_error);
+kmr_err kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
+                                       const struct kmr_ctl_replica *own,
+                                       GString *losses);
 
 /*
  * Lets the stopped VM boot from this node's replica, if it has replicas. After
  * a `partial` restore, its lost sectors remain errors.
  */
-int kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, bool partial,
-                                    char **ret_error);
+kmr_err kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, bool partial);
 
 #endif

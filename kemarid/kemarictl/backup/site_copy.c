@@ -25,9 +25,9 @@ static bool is_superseded(const struct kmr_ctl_operation *op)
     return peer->generation > op->vm.site.generation;
 }
 
-static int read_peer(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err read_peer(struct kmr_ctl_operation *op)
 {
-    int err = kmr_ctl_site_record_peer(&op->vm.site, op->state, ret_error);
+    int err = kmr_ctl_site_record_peer(&op->vm.site, op->state);
 
     if (!err && is_superseded(op)) {
         printf("Plan: the other site has %s; this site becomes secondary, and "
@@ -38,52 +38,43 @@ static int read_peer(struct kmr_ctl_operation *op, char **ret_error)
 }
 
 /* The role changes last, so that the next run completes an interrupted one. */
-static int step_down(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err step_down(struct kmr_ctl_vm *vm)
 {
-    int err;
-
     if (vm->site.role != KMR_CTL_SITE_SECONDARY) {
         vm->site.copied = 0;
     }
-    if ((err = kmr_ctl_vm_stop(vm, ret_error)) ||
-        (err = kmr_ctl_site_ticket_revoke(vm->site.ticket, ret_error)) ||
-        (vm->unfinished.kind &
-             (KMR_CTL_UNFINISHED_PROMOTE | KMR_CTL_UNFINISHED_DEMOTE) &&
-         (err = kmr_ctl_unfinished_forget(vm->name, ret_error)))) {
-        return err;
+    TRY(kmr_ctl_vm_stop(vm));
+    TRY(kmr_ctl_site_ticket_revoke(vm->site.ticket));
+    if (vm->unfinished.kind &
+        (KMR_CTL_UNFINISHED_PROMOTE | KMR_CTL_UNFINISHED_DEMOTE)) {
+        TRY(kmr_ctl_unfinished_forget(vm->name));
     }
-    return kmr_ctl_site_record_save(&vm->site, KMR_CTL_SITE_SECONDARY,
-                                    ret_error);
+    return kmr_ctl_site_record_save(&vm->site, KMR_CTL_SITE_SECONDARY);
 }
 
-static int check_copy(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_copy(struct kmr_ctl_operation *op)
 {
     g_autofree char *store =
         kmr_ctl_site_record_store(op->vm.site.outgoing, op->vm.site.disks);
 
-    return kmr_ctl_backup_check(op, store, ret_error);
+    return kmr_ctl_backup_check(op, store);
 }
 
 /*
  * Makes a backup in the outgoing directory, and notes it in the site's record.
  */
-static int copy(struct kmr_ctl_operation *op, bool trust_chain,
-                char **ret_error)
+static kmr_err copy(struct kmr_ctl_operation *op, bool trust_chain)
 {
     struct kmr_ctl_site *site = &op->vm.site;
     g_autofree char *store =
         kmr_ctl_site_record_store(site->outgoing, site->disks);
-    g_autofree char *damaged = kmr_ctl_root_dir_read(store, DAMAGED, NULL);
+    g_autofree char *damaged = QUIETLY(kmr_ctl_root_dir_read(store, DAMAGED));
     g_autofree char *name = NULL;
     bool final = !op->vm.runs_here;
     /* A full final copy would prolong the downtime. */
     unsigned chain_max = damaged ? 1 : final ? 2 * CHAIN_MAX : CHAIN_MAX;
-    int err = kmr_ctl_backup_make(op, store, chain_max, trust_chain, &name,
-                                  ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_backup_make(op, store, chain_max, trust_chain, &name));
     if (damaged) {
         kmr_ctl_root_dir_remove(store, DAMAGED);
     }
@@ -94,7 +85,7 @@ static int copy(struct kmr_ctl_operation *op, bool trust_chain,
 
 /* ---- site sync ---- */
 
-static int check_sync(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_sync(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
     int err;
@@ -103,23 +94,23 @@ static int check_sync(struct kmr_ctl_operation *op, char **ret_error)
         printf("Plan: the newest copy of %s is verified, and old ones are "
                "removed.\n",
                vm->name);
-        return kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION, ret_error);
+        return kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION);
     }
     if (vm->site.role != KMR_CTL_SITE_PROMOTING &&
-        ((err = read_peer(op, ret_error)) || is_superseded(op))) {
+        ((err = read_peer(op)) || is_superseded(op))) {
         return err;
     }
     if (vm->unfinished.enforced) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     if (!vm->primary[0]) {
         printf("%s is not running, so no copy is sent\n", vm->name);
         return 0;
     }
-    return check_copy(op, ret_error);
+    return check_copy(op);
 }
 
-static int receive(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err receive(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_site *site = &op->vm.site;
     json_int_t generation =
@@ -136,50 +127,49 @@ static int receive(struct kmr_ctl_operation *op, char **ret_error)
     newest.name = kmr_ctl_backup_store_newest(newest.store);
     if (!newest.name || generation <= site->disks) {
         printf("%s: no copy has arrived in %s\n", site->vm, site->incoming);
-    } else if (kmr_ctl_backup_store_verify(newest.store, newest.name, &fault) !=
-               0) {
+    } else if (CATCH(&fault, kmr_ctl_backup_store_verify(newest.store,
+                                                         newest.name)) != 0) {
         printf("%s: asking the other site for a full copy\n", site->vm);
-        kmr_ctl_root_dir_write(newest.store, DAMAGED, fault, NULL);
-    } else if (kmr_ctl_restore_match(&op->vm, &newest, &fault) == 0) {
+        QUIETLY(kmr_ctl_root_dir_write(newest.store, DAMAGED, fault));
+    } else if (CATCH(&fault, kmr_ctl_restore_match(&op->vm, &newest)) == 0) {
         printf("%s: the copy %s is intact\n", site->vm, newest.name);
         copied = kmr_ctl_backup_store_time(newest.store, newest.name);
     }
     kmr_ctl_restore_clear(&newest);
-    if ((err = kmr_ctl_operation_lock(op, ret_error)) ||
+    if ((err = kmr_ctl_operation_lock(op)) ||
         site->role != KMR_CTL_SITE_SECONDARY) {
         return err;
     }
     site->copied = copied;
-    err = kmr_ctl_site_record_save(site, site->role, ret_error);
+    err = kmr_ctl_site_record_save(site, site->role);
     for (unsigned keep = CHAINS_KEPT; !err && copied && generation; keep = 0) {
         g_autofree char *store =
             kmr_ctl_site_record_store(site->incoming, generation);
 
-        err = kmr_ctl_backup_store_prune(store, keep, ret_error);
+        err = kmr_ctl_backup_store_prune(store, keep);
         generation = kmr_ctl_site_record_newest(site->incoming, generation);
     }
-    return !err && fault ? kmr_ctl_error_set(ret_error, -EBADMSG, "%s", fault)
-                         : err;
+    return !err && fault ? kmr_ctl_fail(-EBADMSG, "%s", fault) : err;
 }
 
-static int run_sync(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run_sync(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_site *site = &op->vm.site;
     int err;
 
     if (site->role == KMR_CTL_SITE_SECONDARY) {
-        return receive(op, ret_error);
+        return receive(op);
     }
     if (is_superseded(op)) {
-        return step_down(&op->vm, ret_error);
+        return step_down(&op->vm);
     }
     /* The peer is back, and could be promoted from now on. */
-    err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_PRIMARY, ret_error);
+    err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_PRIMARY);
     /* The receiver checks the chain, without the slow link. */
-    if (err || !op->vm.runs_here || (err = copy(op, true, ret_error))) {
+    if (err || !op->vm.runs_here || (err = copy(op, true))) {
         return err;
     }
-    return kmr_ctl_site_record_save(site, site->role, ret_error);
+    return kmr_ctl_site_record_save(site, site->role);
 }
 
 /* The node in charge of a VM runs it, or else is its first online host. */
@@ -198,12 +188,12 @@ static int stop_if_superseded(const struct kmr_ctl_args *args, const char *name)
     struct kmr_ctl_site peer;
 
     if (!kmr_ctl_command_flag(args, "--dry-run") &&
-        kmr_ctl_site_record_load(name, &vm.site, NULL) == 0 &&
+        QUIETLY(kmr_ctl_site_record_load(name, &vm.site)) == 0 &&
         (kmr_ctl_site_record_is_primary(&vm.site) ||
          vm.site.role == KMR_CTL_SITE_DEMOTING) &&
-        kmr_ctl_site_record_peer(&vm.site, &peer, NULL) == 0 &&
+        QUIETLY(kmr_ctl_site_record_peer(&vm.site, &peer)) == 0 &&
         peer.generation > vm.site.generation) {
-        kmr_ctl_vm_stop(&vm, &error);
+        CATCH(&error, kmr_ctl_vm_stop(&vm));
     }
     return kmr_ctl_error_exit_status(error);
 }
@@ -221,14 +211,14 @@ static int for_each_vm(const struct kmr_ctl_args *args,
     if (args->operands[0]) {
         return step(args, args->operands[0]);
     }
-    kmr_ctl_site_record_list(&records, &error);
+    CATCH(&error, kmr_ctl_site_record_list(&records));
     json_array_foreach(records, i, record) {
         KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = {
             .name = kmr_ctl_json_str(record, "vm")
         };
 
         /* Without kemarid, the step reports that. */
-        if (kmr_ctl_vm_refresh(&vm, NULL) != 0 || is_in_charge(args, &vm)) {
+        if (QUIETLY(kmr_ctl_vm_refresh(&vm)) != 0 || is_in_charge(args, &vm)) {
             failed |= step(args, vm.name) != 0;
         }
     }
@@ -267,66 +257,57 @@ KMR_CTL_COMMAND(site_sync) = {
 
 /* ---- site demote ---- */
 
-static int check_demote(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_demote(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_site *site = &op->vm.site, *peer = op->state;
     bool held;
-    int err = read_peer(op, ret_error);
+    int err = read_peer(op);
 
     if (err || is_superseded(op)) {
         return err;
     }
     if (site->disks == 0 || site->disks != site->generation) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "this site is %s, and has nothing of %s to send",
-            kmr_ctl_site_record_role(site), site->vm);
+        return kmr_ctl_fail(-EINVAL,
+                            "this site is %s, and has nothing of %s to send",
+                            kmr_ctl_site_record_role(site), site->vm);
     }
     if (peer->role != KMR_CTL_SITE_SECONDARY) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        return kmr_ctl_fail(
+            -EBUSY,
             "the other site is not secondary yet; run there: kemarictl site "
             "sync %s",
             site->vm);
     }
-    if ((err =
-             kmr_ctl_site_ticket_held(site->ticket, false, &held, ret_error)) ||
-        (err = kmr_ctl_restore_check_vm(&op->vm, ret_error)) ||
-        (err = check_copy(op, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_site_ticket_held(site->ticket, false, &held));
+    TRY(kmr_ctl_restore_check_vm(&op->vm));
+    TRY(check_copy(op));
     puts("It shuts down for a final copy, and this site gives up the ticket.");
     return 0;
 }
 
-static int demote(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err demote(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
     struct kmr_ctl_site *site = &vm->site;
     bool ran = vm->runs_here;
-    int err;
 
     if (is_superseded(op)) {
-        return step_down(vm, ret_error);
+        return step_down(vm);
     }
     /* While the guest runs, a first copy proves the link and the chain. */
-    if ((site->role == KMR_CTL_SITE_STANDALONE &&
-         (err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_PRIMARY,
-                                         ret_error))) ||
-        (ran && (err = copy(op, false, ret_error)))) {
-        return err;
+    if (site->role == KMR_CTL_SITE_STANDALONE) {
+        TRY(kmr_ctl_site_record_save(site, KMR_CTL_SITE_PRIMARY));
+    }
+    if (ran) {
+        TRY(copy(op, false));
     }
     /* The guest may move before it stops, so the data is checked again. */
-    if ((err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_DEMOTING,
-                                        ret_error)) ||
-        (err = kmr_ctl_vm_stop(vm, ret_error)) ||
-        (err = kmr_ctl_vm_check_data(vm, ret_error)) ||
-        (err = copy(op, ran, ret_error)) ||
-        (err = kmr_ctl_site_ticket_revoke(site->ticket, ret_error)) ||
-        (err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_SECONDARY,
-                                        ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_site_record_save(site, KMR_CTL_SITE_DEMOTING));
+    TRY(kmr_ctl_vm_stop(vm));
+    TRY(kmr_ctl_vm_check_data(vm));
+    TRY(copy(op, ran));
+    TRY(kmr_ctl_site_ticket_revoke(site->ticket));
+    TRY(kmr_ctl_site_record_save(site, KMR_CTL_SITE_SECONDARY));
     printf("%s is stopped, and the other site has all its data; run there: "
            "kemarictl site promote %s\n",
            vm->name, vm->name);

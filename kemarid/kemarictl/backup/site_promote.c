@@ -48,9 +48,8 @@ static json_int_t generation_of(const struct kmr_ctl_site *site,
     return newest;
 }
 
-static int choose_data(const struct kmr_ctl_site *site,
-                       struct promotion *promotion, const char *from,
-                       char **ret_error)
+static kmr_err choose_data(const struct kmr_ctl_site *site,
+                           struct promotion *promotion, const char *from)
 {
     const struct kmr_ctl_site *peer = &promotion->peer;
     struct kmr_ctl_restore *copy = &promotion->copy;
@@ -72,8 +71,8 @@ static int choose_data(const struct kmr_ctl_site *site,
     } else if (site->disks != 0 && !from) {
         promotion->lossless = stopped && peer->disks < site->disks;
     } else {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
+        return kmr_ctl_fail(
+            -ENOENT,
             "no complete copy of %s has arrived in %s; run at the other site: "
             "kemarictl site sync %s",
             site->vm, site->incoming, site->vm);
@@ -82,13 +81,13 @@ static int choose_data(const struct kmr_ctl_site *site,
 }
 
 /* The other site's file server may outlive its cluster, so booth is asked. */
-static int require_peer_idle(const struct kmr_ctl_site *site, char **ret_error)
+static kmr_err require_peer_idle(const struct kmr_ctl_site *site)
 {
     bool held = false;
 
-    kmr_ctl_site_ticket_held(site->ticket, true, &held, NULL);
-    return held ? kmr_ctl_error_set(
-                      ret_error, -EBUSY,
+    QUIETLY(kmr_ctl_site_ticket_held(site->ticket, true, &held));
+    return held ? kmr_ctl_fail(
+                      -EBUSY,
                       "the other site is up, and holds the ticket; run there: "
                       "kemarictl site demote %s (or, if its disks are lost: "
                       "booth revoke %s)",
@@ -96,47 +95,47 @@ static int require_peer_idle(const struct kmr_ctl_site *site, char **ret_error)
                 : 0;
 }
 
-static int check_takeover(struct kmr_ctl_operation *op, const char *from,
-                          char **ret_error)
+static kmr_err check_takeover(struct kmr_ctl_operation *op, const char *from)
 {
     struct promotion *promotion = op->state;
     int err;
 
-    if ((err = require_peer_idle(&op->vm.site, ret_error)) ||
-        (err = choose_data(&op->vm.site, promotion, from, ret_error)) ||
+    if ((err = require_peer_idle(&op->vm.site)) ||
+        (err = choose_data(&op->vm.site, promotion, from)) ||
         !promotion->copy.name) {
         return err;
     }
-    err = kmr_ctl_restore_plan(op, &promotion->copy, ret_error);
+    err = kmr_ctl_restore_plan(op, &promotion->copy);
     if (promotion->lossless && (err == -ENOENT || err == -EBADMSG)) {
         puts("To get the final copy again, repeat the other site's demotion.");
     }
-    return err ? err
-               : kmr_ctl_restore_match(&op->vm, &promotion->copy, ret_error);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_restore_match(&op->vm, &promotion->copy);
 }
 
 /* This site's disks have the newest data, unless the peer has taken over. */
-static int check_restart(struct kmr_ctl_operation *op, const char *from,
-                         char **ret_error)
+static kmr_err check_restart(struct kmr_ctl_operation *op, const char *from)
 {
     const struct kmr_ctl_site *site = &op->vm.site;
     struct promotion *promotion = op->state;
 
     if (from) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "this site has the disks of %s already; omit --from, or use "
             "kemarictl restore",
             site->vm);
     }
     if (promotion->peer.generation > site->generation) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
+        return kmr_ctl_fail(
+            -ESTALE,
             "the other site has taken over; run: kemarictl site sync %s",
             site->vm);
     }
     promotion->lossless = promotion->reachable;
-    return promotion->reachable ? 0 : require_peer_idle(site, ret_error);
+    return promotion->reachable ? 0 : require_peer_idle(site);
 }
 
 static void ask_about_loss(struct kmr_ctl_operation *op)
@@ -182,30 +181,24 @@ static void ask_about_loss(struct kmr_ctl_operation *op)
         op->accepted || op->dry_run || kmr_ctl_command_confirm("Start", vm);
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     const char *from = kmr_ctl_command_value(op->args, "--from");
     const struct kmr_ctl_site *site = &op->vm.site;
     struct promotion *promotion = op->state;
     g_autofree char *why = NULL;
     bool held;
-    int err = kmr_ctl_site_ticket_held(site->ticket, false, &held, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_site_ticket_held(site->ticket, false, &held));
     printf("%s: asking the other site\n", site->vm);
     promotion->reachable =
-        kmr_ctl_site_record_peer(site, &promotion->peer, &why) == 0;
+        CATCH(&why, kmr_ctl_site_record_peer(site, &promotion->peer)) == 0;
     if (why) {
         puts(why);
     }
-    if ((err = takes_over(site) ? check_takeover(op, from, ret_error)
-                                : check_restart(op, from, ret_error))) {
-        return err;
-    }
+    TRY(takes_over(site) ? check_takeover(op, from) : check_restart(op, from));
     if (op->vm.resource.restoring[0] && !promotion->copy.name) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     if (promotion->lossless) {
         printf("%s: the other site has no newer data, so nothing is lost\n",
@@ -220,17 +213,16 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
 /* ---- The promotion ---- */
 
-static int require_peer_unchanged(const struct kmr_ctl_site *site,
-                                  const struct kmr_ctl_site *before,
-                                  char **ret_error)
+static kmr_err require_peer_unchanged(const struct kmr_ctl_site *site,
+                                      const struct kmr_ctl_site *before)
 {
     struct kmr_ctl_site now = { 0 };
 
-    kmr_ctl_site_record_peer(site, &now, NULL);
+    QUIETLY(kmr_ctl_site_record_peer(site, &now));
     if (now.generation != before->generation || now.role != before->role ||
         strcmp(now.final, before->final) != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EAGAIN,
+        return kmr_ctl_fail(
+            -EAGAIN,
             "the other site has changed meanwhile; look at %s there, and "
             "repeat the command",
             site->vm);
@@ -239,53 +231,48 @@ static int require_peer_unchanged(const struct kmr_ctl_site *site,
 }
 
 /* From now on, this site can only boot a copy that it has fully restored. */
-static int give_up_disks(struct kmr_ctl_site *site, char **ret_error)
+static kmr_err give_up_disks(struct kmr_ctl_site *site)
 {
     site->disks = 0;
     site->final[0] = '\0';
-    return kmr_ctl_site_record_save(site, KMR_CTL_SITE_PROMOTING, ret_error);
+    return kmr_ctl_site_record_save(site, KMR_CTL_SITE_PROMOTING);
 }
 
 /* A generation in which no guest has run can be taken back. */
-static int withdraw(struct kmr_ctl_site *site, char **ret_error)
+static kmr_err withdraw(struct kmr_ctl_site *site)
 {
     site->generation = site->disks;
-    return kmr_ctl_site_record_save(site, KMR_CTL_SITE_SECONDARY, ret_error);
+    return kmr_ctl_site_record_save(site, KMR_CTL_SITE_SECONDARY);
 }
 
 /* Each site writes before it reads, so one of two rivals sees the other. */
-static int claim(struct kmr_ctl_site *site, const struct promotion *promotion,
-                 char **ret_error)
+static kmr_err claim(struct kmr_ctl_site *site,
+                     const struct promotion *promotion)
 {
     json_int_t known = MAX(promotion->peer.generation, promotion->received);
-    int err;
 
     /* The other site may have come back during the restore. */
-    if ((err = require_peer_idle(site, ret_error)) ||
-        (err = require_peer_unchanged(site, &promotion->peer, ret_error))) {
-        return err;
-    }
+    TRY(require_peer_idle(site));
+    TRY(require_peer_unchanged(site, &promotion->peer));
     kmr_ctl_operation_hold_signals(true);
     /* The clock orders two promotions that could not see each other. */
     site->generation = MAX(MAX(known, site->generation) + 1, time(NULL));
-    err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_PROMOTING, ret_error);
-    return err ? err
-               : require_peer_unchanged(site, &promotion->peer, ret_error);
+    TRY(kmr_ctl_site_record_save(site, KMR_CTL_SITE_PROMOTING));
+    return require_peer_unchanged(site, &promotion->peer);
 }
 
-static int take_over(struct kmr_ctl_vm *vm, struct promotion *promotion,
-                     char **ret_error)
+static kmr_err take_over(struct kmr_ctl_vm *vm, struct promotion *promotion)
 {
     int err;
 
     if (promotion->copy.name &&
-        ((err = kmr_ctl_restore_stage(vm, &promotion->copy, ret_error)) ||
-         (err = give_up_disks(&vm->site, ret_error)) ||
-         (err = kmr_ctl_restore_replace(vm, &promotion->copy, ret_error)))) {
+        ((err = kmr_ctl_restore_stage(vm, &promotion->copy)) ||
+         (err = give_up_disks(&vm->site)) ||
+         (err = kmr_ctl_restore_replace(vm, &promotion->copy)))) {
         return err;
     }
-    if ((err = claim(&vm->site, promotion, ret_error))) {
-        withdraw(&vm->site, NULL);
+    if ((err = claim(&vm->site, promotion))) {
+        QUIETLY(withdraw(&vm->site));
         return err;
     }
     vm->site.disks = vm->site.generation;
@@ -293,26 +280,22 @@ static int take_over(struct kmr_ctl_vm *vm, struct promotion *promotion,
     return 0;
 }
 
-static int promote(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err promote(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_site *site = &op->vm.site;
     struct promotion *promotion = op->state;
     int err;
 
-    if (takes_over(site) && (err = take_over(&op->vm, promotion, ret_error))) {
+    if (takes_over(site) && (err = take_over(&op->vm, promotion))) {
         return err;
     }
     op->unfinished = true;
     site->final[0] = '\0';
-    if ((err = kmr_ctl_site_record_save(site,
-                                        promotion->lossless
-                                            ? KMR_CTL_SITE_PRIMARY
-                                            : KMR_CTL_SITE_STANDALONE,
-                                        ret_error)) ||
-        (err = kmr_ctl_site_ticket_grant(site->ticket, ret_error)) ||
-        (err = kmr_ctl_operation_boot(op, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_site_record_save(site, promotion->lossless
+                                           ? KMR_CTL_SITE_PRIMARY
+                                           : KMR_CTL_SITE_STANDALONE));
+    TRY(kmr_ctl_site_ticket_grant(site->ticket));
+    TRY(kmr_ctl_operation_boot(op));
     printf("%s runs at this site\n", site->vm);
     op->await_protection = op->vm.resource.clone[0];
     return 0;
@@ -343,11 +326,11 @@ KMR_CTL_COMMAND(site_promote) = {
 
 /* ---- Its cancellation ---- */
 
-static int check_cancel(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_cancel(struct kmr_ctl_operation *op)
 {
     if (!op->resuming) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "%s has no unfinished promotion", op->vm.name);
+        return kmr_ctl_fail(-ENOENT, "%s has no unfinished promotion",
+                            op->vm.name);
     }
     printf(takes_over(&op->vm.site)
                ? "Plan: the other site keeps the VM. If it is stopped, run "
@@ -358,24 +341,22 @@ static int check_cancel(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
-static int cancel(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err cancel(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_site *site = &op->vm.site;
     int err;
 
     if (op->vm.resource.restoring[0] &&
-        ((err = give_up_disks(site, ret_error)) ||
-         (err =
-              kmr_ctl_vm_resource_set_restoring(site->vm, NULL, ret_error)))) {
+        ((err = give_up_disks(site)) ||
+         (err = kmr_ctl_vm_resource_set_restoring(site->vm, NULL)))) {
         return err;
     }
     if (op->vm.definition) {
         kmr_ctl_restore_image_remove_unpacked(op->vm.definition->xml);
     }
     /* The promotion may have stored a role, but not published it. */
-    err = takes_over(site)
-              ? withdraw(site, ret_error)
-              : kmr_ctl_site_record_save(site, site->role, ret_error);
+    err = takes_over(site) ? withdraw(site)
+                           : kmr_ctl_site_record_save(site, site->role);
     if (!err) {
         printf("%s: this site is %s\n", site->vm,
                kmr_ctl_site_record_role(site));

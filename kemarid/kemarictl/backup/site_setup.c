@@ -12,55 +12,53 @@
 #include "kemarictl/util/root_dir.h"
 #include "storage/sharedfs.h"
 
-static int set_directory(const char *directory, const char *vm, char *ret_path,
-                         size_t size, char **ret_error)
+static kmr_err set_directory(const char *directory, const char *vm,
+                             char *ret_path, size_t size)
 {
     g_autofree char *path = kmr_ctl_backup_store_path(directory, vm);
     struct kmr_sharedfs fs;
 
     if (kmr_sharedfs_find(directory, NULL, &fs) == 0 && fs.hides_changes) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "a copy to %s could hang, or seem outdated; on each host, mount it "
             "with soft,lookupcache=none",
             directory);
     }
     if (!g_utf8_validate(path, -1, NULL) ||
         g_strlcpy(ret_path, path, size) >= size) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "the path %s is too long, or not UTF-8", path);
+        return kmr_ctl_fail(-EINVAL, "the path %s is too long, or not UTF-8",
+                            path);
     }
-    return kmr_ctl_backup_check_store(path, ret_error);
+    return kmr_ctl_backup_check_store(path);
 }
 
-static int refuse_one_directory(const struct kmr_ctl_site *site,
-                                char **ret_error)
+static kmr_err refuse_one_directory(const struct kmr_ctl_site *site)
 {
-    return kmr_ctl_error_set(
-        ret_error, -EINVAL,
+    return kmr_ctl_fail(
+        -EINVAL,
         "%s and %s are one directory; each site needs one on its own storage",
         site->incoming, site->outgoing);
 }
 
 /* Two mounts of one export have different paths and device numbers. */
-static int require_two_directories(const struct kmr_ctl_site *site,
-                                   char **ret_error)
+static kmr_err require_two_directories(const struct kmr_ctl_site *site)
 {
     g_autofree char *name = g_uuid_string_random();
     g_autofree char *here = g_build_filename(site->incoming, name, NULL);
     g_autofree char *there = g_build_filename(site->outgoing, name, NULL);
     bool same =
-        kmr_ctl_root_dir_make(here, NULL) == 0 && access(there, F_OK) == 0;
+        QUIETLY(kmr_ctl_root_dir_make(here)) == 0 && access(there, F_OK) == 0;
 
     kmr_ctl_root_dir_remove(site->incoming, name);
-    return same ? refuse_one_directory(site, ret_error) : 0;
+    return same ? refuse_one_directory(site) : 0;
 }
 
 /* The demotion of one VM would stop all others that have its ticket. */
-static int require_own_ticket(const struct kmr_ctl_site *site, char **ret_error)
+static kmr_err require_own_ticket(const struct kmr_ctl_site *site)
 {
     json_auto_t *records = NULL;
-    int err = kmr_ctl_site_record_list(&records, ret_error);
+    int err = kmr_ctl_site_record_list(&records);
     const json_t *record;
     bool held;
     size_t i;
@@ -68,26 +66,26 @@ static int require_own_ticket(const struct kmr_ctl_site *site, char **ret_error)
     json_array_foreach(records, i, record) {
         if (kmr_ctl_json_is(record, "ticket", site->ticket) &&
             !kmr_ctl_json_is(record, "vm", site->vm)) {
-            return kmr_ctl_error_set(
-                ret_error, -EEXIST,
-                "the ticket %s belongs to %s; give each VM its own",
+            return kmr_ctl_fail(
+                -EEXIST, "the ticket %s belongs to %s; give each VM its own",
                 site->ticket, kmr_ctl_json_str(record, "vm"));
         }
     }
-    return err ? err
-               : kmr_ctl_site_ticket_held(site->ticket, false, &held,
-                                          ret_error);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_site_ticket_held(site->ticket, false, &held);
 }
 
 /* With swapped directories, this would be the other site's record. */
-static int require_unused(const struct kmr_ctl_site *site, char **ret_error)
+static kmr_err require_unused(const struct kmr_ctl_site *site)
 {
     g_autofree char *path =
         g_build_filename(site->incoming, KMR_CTL_SITE_FILE, NULL);
 
     if (access(path, F_OK) == 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
+        return kmr_ctl_fail(
+            -EEXIST,
             "%s exists; name this site's directory first, or delete the "
             "file if its cluster is gone",
             path);
@@ -96,17 +94,14 @@ static int require_unused(const struct kmr_ctl_site *site, char **ret_error)
 }
 
 /* Only the peer's record can show that it has no newer data. */
-static int plan_primary(struct kmr_ctl_site *site, char **ret_error)
+static kmr_err plan_primary(struct kmr_ctl_site *site)
 {
     struct kmr_ctl_site peer;
-    int err = kmr_ctl_site_record_peer(site, &peer, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_site_record_peer(site, &peer));
     if (peer.generation > site->generation) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
+        return kmr_ctl_fail(
+            -EEXIST,
             "the other site has newer data of %s; disable its resource here",
             site->vm);
     }
@@ -118,7 +113,7 @@ static int plan_primary(struct kmr_ctl_site *site, char **ret_error)
 }
 
 /* Fills in the new record. A repeated setup keeps the role. */
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     const char *ticket = kmr_ctl_command_value(op->args, "--ticket");
     const char *vm = op->vm.name, *const *operands = op->args->operands;
@@ -129,8 +124,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
     /* A VM whose resource was deleted gets a new one. */
     if ((op->vm.has_resource || !op->vm.has_site) &&
-        (err =
-             kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_RESOURCE, ret_error))) {
+        (err = kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_RESOURCE))) {
         return err;
     }
     if (site->unconfirmed) {
@@ -143,50 +137,46 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     if (ticket || !op->vm.has_site) {
         g_strlcpy(site->ticket, ticket ? ticket : vm, sizeof(site->ticket));
     }
-    if ((err = kmr_ctl_restore_check_vm(&op->vm, ret_error)) ||
-        (err = require_own_ticket(site, ret_error)) ||
-        (err = set_directory(operands[1], vm, site->incoming,
-                             sizeof(site->incoming), ret_error)) ||
-        (err = set_directory(operands[2], vm, site->outgoing,
-                             sizeof(site->outgoing), ret_error)) ||
-        (strcmp(site->incoming, site->outgoing) == 0 &&
-         (err = refuse_one_directory(site, ret_error))) ||
-        (!op->vm.has_site && (err = require_unused(site, ret_error))) ||
-        (primary && (err = plan_primary(site, ret_error)))) {
-        return err;
+    TRY(kmr_ctl_restore_check_vm(&op->vm));
+    TRY(require_own_ticket(site));
+    TRY(set_directory(operands[1], vm, site->incoming, sizeof(site->incoming)));
+    TRY(set_directory(operands[2], vm, site->outgoing, sizeof(site->outgoing)));
+    if (strcmp(site->incoming, site->outgoing) == 0) {
+        TRY(refuse_one_directory(site));
+    }
+    if (!op->vm.has_site) {
+        TRY(require_unused(site));
+    }
+    if (primary) {
+        TRY(plan_primary(site));
     }
     printf("Plan: this site is %s, and %s needs the ticket %s.\n",
            kmr_ctl_site_record_role(site), vm, site->ticket);
     return 0;
 }
 
-static int set_up(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err set_up(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm_resource *resource = &op->vm.resource;
     struct kmr_ctl_site *site = &op->vm.site;
-    int err;
 
     if (site->unconfirmed) {
         return kmr_ctl_site_record_confirm(site, op->args->operands[1],
-                                           op->args->operands[2], ret_error);
+                                           op->args->operands[2]);
     }
-    if ((err = kmr_ctl_root_dir_make(site->incoming, ret_error)) ||
-        (err = kmr_ctl_root_dir_make(site->outgoing, ret_error)) ||
-        (err = require_two_directories(site, ret_error)) ||
-        (err = kmr_ctl_vm_resource_create(op->vm.name, ret_error)) ||
-        (err = kmr_ctl_vm_resource_get(op->vm.name, resource, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_root_dir_make(site->incoming));
+    TRY(kmr_ctl_root_dir_make(site->outgoing));
+    TRY(require_two_directories(site));
+    TRY(kmr_ctl_vm_resource_create(op->vm.name));
+    TRY(kmr_ctl_vm_resource_get(op->vm.name, resource));
     /* Without the ticket, the constraint would stop the guest. */
-    if ((kmr_ctl_site_record_is_primary(site) &&
-         (err = kmr_ctl_site_ticket_grant(site->ticket, ret_error))) ||
-        (err = kmr_ctl_site_ticket_require(site->ticket,
-                                           resource->clone[0] ? resource->clone
-                                                              : resource->id,
-                                           ret_error)) ||
-        (err = kmr_ctl_site_record_save(site, site->role, ret_error))) {
-        return err;
+    if (kmr_ctl_site_record_is_primary(site)) {
+        TRY(kmr_ctl_site_ticket_grant(site->ticket));
     }
+    TRY(kmr_ctl_site_ticket_require(site->ticket, resource->clone[0]
+                                                      ? resource->clone
+                                                      : resource->id));
+    TRY(kmr_ctl_site_record_save(site, site->role));
     puts("On each host, run: systemctl enable --now kemari-site.timer");
     return 0;
 }

@@ -18,15 +18,12 @@
 /* booth may look at a manual ticket only once a minute. */
 #define COMMIT_TIMEOUT_MS 90000u
 
-static int run(const char *const *argv, char **ret_out, char **ret_error)
+static kmr_err run(const char *const *argv, char **ret_out)
 {
-    return kmr_ctl_program_run(argv, NULL, TOOL_TIMEOUT_MS, ret_out, ret_error)
-               ? -EIO
-               : 0;
+    return kmr_ctl_program_run(argv, NULL, TOOL_TIMEOUT_MS, ret_out) ? -EIO : 0;
 }
 
-int kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held,
-                             char **ret_error)
+kmr_err kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held)
 {
     const char *option = other ? "-sother" : NULL;
     g_autofree char *name = g_regex_escape_string(ticket, -1);
@@ -36,26 +33,26 @@ int kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held,
     g_autofree char *list = NULL, *peers = NULL, *error = NULL, *leader = NULL;
     g_auto(GStrv) parts = NULL;
 
-    if (run(KMR_ARGV("booth", "list", option), &list, &error) != 0 ||
-        run(KMR_ARGV("booth", "peers", option), &peers, &error) != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EHOSTDOWN,
+    if (CATCH(&error, run(KMR_ARGV("booth", "list", option), &list)) != 0 ||
+        CATCH(&error, run(KMR_ARGV("booth", "peers", option), &peers)) != 0) {
+        return kmr_ctl_fail(
+            -EHOSTDOWN,
             "booth does not answer (%s); check its resource with `pcs status`; "
             "on Linux 6.9 or later, it needs version 1.2",
             error);
     }
     parts = g_regex_split_simple(pattern, list, G_REGEX_MULTILINE, 0);
     if (g_strv_length(parts) < 2) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
+        return kmr_ctl_fail(
+            -ENOENT,
             "booth has no ticket %s with `mode = manual`; add it to "
             "booth.conf, and restart booth",
             ticket);
     }
     /* Without a majority, booth does not tell Pacemaker of a forced grant. */
     if (!strstr(peers, "arbitrator ")) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "booth could not grant %s after the loss of a site; add an "
             "arbitrator to booth.conf",
             ticket);
@@ -68,61 +65,54 @@ int kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held,
 }
 
 /* The client's exit status does not tell whether the CIB has the result. */
-static int change(const char *const *argv, const char *ticket, bool granted,
-                  char **ret_error)
+static kmr_err change(const char *const *argv, const char *ticket, bool granted)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = COMMIT_TIMEOUT_MS };
 
     printf("asking booth to %s the ticket %s\n", argv[1], ticket);
-    run(argv, NULL, NULL);
+    QUIETLY(run(argv, NULL));
     while (kmr_ctl_wait_next(&wait)) {
         g_autofree char *out = NULL;
 
-        if (run(KMR_ARGV("crm_ticket", "--ticket", ticket, "--get-attr=granted",
-                         "--default=false"),
-                &out, NULL) == 0 &&
+        if (QUIETLY(run(KMR_ARGV("crm_ticket", "--ticket", ticket,
+                                 "--get-attr=granted", "--default=false"),
+                        &out)) == 0 &&
             g_str_has_prefix(out, "true") == granted) {
             return 0;
         }
     }
-    return kmr_ctl_error_set(
-        ret_error, -ETIMEDOUT,
+    return kmr_ctl_fail(
+        -ETIMEDOUT,
         "booth did not %s the ticket %s; check with `booth peers` that it "
         "reaches the arbitrator, and repeat the command",
         argv[1], ticket);
 }
 
-int kmr_ctl_site_ticket_grant(const char *ticket, char **ret_error)
+kmr_err kmr_ctl_site_ticket_grant(const char *ticket)
 {
-    return change(KMR_ARGV("booth", "grant", "-F", ticket), ticket, true,
-                  ret_error);
+    return change(KMR_ARGV("booth", "grant", "-F", ticket), ticket, true);
 }
 
-int kmr_ctl_site_ticket_revoke(const char *ticket, char **ret_error)
+kmr_err kmr_ctl_site_ticket_revoke(const char *ticket)
 {
     bool held = false;
-    int err = kmr_ctl_site_ticket_held(ticket, false, &held, ret_error);
+    int err = kmr_ctl_site_ticket_held(ticket, false, &held);
 
     /* booth would pass the request to the other site, and stop the VM there. */
     if (err || !held) {
         return err;
     }
-    return change(KMR_ARGV("booth", "revoke", ticket), ticket, false,
-                  ret_error);
+    return change(KMR_ARGV("booth", "revoke", ticket), ticket, false);
 }
 
-int kmr_ctl_site_ticket_require(const char *ticket, const char *resource,
-                                char **ret_error)
+kmr_err kmr_ctl_site_ticket_require(const char *ticket, const char *resource)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    int err = kmr_ctl_cib_read(&cib, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_read(&cib));
     kmr_ctl_cib_put(kmr_xml_child(cib.config, "constraints"),
                     "<rsc_ticket id='kemari-ticket-%s' rsc='%s' ticket='%s' "
                     "loss-policy='stop'/>",
                     resource, resource, ticket);
-    return kmr_ctl_cib_commit(&cib, ret_error);
+    return kmr_ctl_cib_commit(&cib);
 }

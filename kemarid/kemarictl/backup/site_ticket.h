@@ -4,27 +4,27 @@
 
 /*
  * Moves a manual ticket with booth(8). The functions block, may be repeated,
- * and return 0, or -errno and a message to g_free() in the optional
- * `ret_error`.
+ * and follow error.h.
  */
 
 #include <stdbool.h>
+
+#include "kemarictl/util/error.h"
 
 /*
  * Asks the booth of this site, or of the `other` one, whether it holds the
  * ticket. Fails if it does not answer in 10 s, or has no such manual ticket.
  */
-int kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held,
-                             char **ret_error);
+kmr_err kmr_ctl_site_ticket_held(const char *ticket, bool other,
+                                 bool *ret_held);
 
 /* Grants the ticket to this site, even if the other site holds it. */
-int kmr_ctl_site_ticket_grant(const char *ticket, char **ret_error);
+kmr_err kmr_ctl_site_ticket_grant(const char *ticket);
 
 /* Revokes the ticket if this site holds it. */
-int kmr_ctl_site_ticket_revoke(const char *ticket, char **ret_error);
+kmr_err kmr_ctl_site_ticket_revoke(const char *ticket);
 
 /* Lets `resource` run only while this site holds the ticket. */
-int kmr_ctl_site_ticket_require(const char *ticket, const char *resource,
-                                char **ret_error);
+kmr_err kmr_ctl_site_ticket_require(const char *ticket, const char *resource);
 
 #endif

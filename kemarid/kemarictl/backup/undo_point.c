@@ -13,33 +13,32 @@
 #define LAST "undo" /* This file in a store has a point's name. */
 #define OPTION " --from="
 
-static int fill(const struct kmr_ctl_vm *vm, const char *path,
-                const char *parent, const GPtrArray *images, uint64_t *bytes,
-                char **ret_error)
+static kmr_err fill(const struct kmr_ctl_vm *vm, const char *path,
+                    const char *parent, const GPtrArray *images,
+                    uint64_t *bytes)
 {
-    int err = kmr_ctl_nvram_fetch(vm, ret_error);
+    int err = kmr_ctl_nvram_fetch(vm);
 
-    err = err ? err : kmr_ctl_backup_save_domain(vm, path, ret_error);
+    err = err ? err : kmr_ctl_backup_save_domain(vm, path);
     for (unsigned i = 0; !err && i < images->len; i++) {
         err = kmr_ctl_restore_image_compare(images->pdata[i], path, parent,
-                                            bytes, ret_error);
+                                            bytes);
     }
     return err;
 }
 
-int kmr_ctl_undo_point_make(const struct kmr_ctl_vm *vm, const char *store,
-                            const char *parent, const GPtrArray *images,
-                            char **ret_name, uint64_t *ret_bytes,
-                            char **ret_error)
+kmr_err kmr_ctl_undo_point_make(const struct kmr_ctl_vm *vm, const char *store,
+                                const char *parent, const GPtrArray *images,
+                                char **ret_name, uint64_t *ret_bytes)
 {
     g_autofree char *path = NULL, *final = NULL;
     uint64_t bytes = 0;
-    int err = kmr_ctl_backup_store_begin(store, &path, ret_error);
+    int err = kmr_ctl_backup_store_begin(store, &path);
 
-    err = err ? err : fill(vm, path, parent, images, &bytes, ret_error);
+    err = err ? err : fill(vm, path, parent, images, &bytes);
     err = err ? err
               : kmr_ctl_backup_store_commit(path, KMR_CTL_BACKUP_UNDO, parent,
-                                            &final, ret_error);
+                                            &final);
     if (err) {
         kmr_ctl_backup_store_clean(store);
         return err;
@@ -75,19 +74,15 @@ static bool is_point(const char *store, const char *name)
            kmr_ctl_backup_store_has(store, name);
 }
 
-int kmr_ctl_undo_point_last(const char *store, char **ret_name,
-                            char **ret_error)
+kmr_err kmr_ctl_undo_point_last(const char *store, char **ret_name)
 {
     g_autofree char *name = NULL;
-    int err = kmr_ctl_root_dir_check(store, NULL, ret_error);
 
-    if (err) {
-        return err;
-    }
-    name = kmr_ctl_root_dir_read(store, LAST, NULL);
+    TRY(kmr_ctl_root_dir_check(store, NULL));
+    name = QUIETLY(kmr_ctl_root_dir_read(store, LAST));
     if (!name || !is_point(store, g_strchomp(name))) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
+        return kmr_ctl_fail(
+            -ENOENT,
             "%s has no undo point of a last restore; for other backups, use "
             "`kemarictl backup --list`",
             store);
@@ -96,8 +91,7 @@ int kmr_ctl_undo_point_last(const char *store, char **ret_name,
     return 0;
 }
 
-int kmr_ctl_undo_point_set_last(const char *store, const char *name,
-                                char **ret_error)
+kmr_err kmr_ctl_undo_point_set_last(const char *store, const char *name)
 {
     g_autofree char *line = NULL;
 
@@ -107,7 +101,7 @@ int kmr_ctl_undo_point_set_last(const char *store, const char *name,
         return 0;
     }
     line = g_strconcat(name, "\n", NULL);
-    return kmr_ctl_root_dir_write(store, LAST, line, ret_error);
+    return kmr_ctl_root_dir_write(store, LAST, line);
 }
 
 void kmr_ctl_undo_point_advise(struct kmr_ctl_operation *op, const char *name)

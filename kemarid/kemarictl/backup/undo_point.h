@@ -12,26 +12,24 @@
 
 #include <stdint.h>
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/operation.h"
 
 /*
  * Keeps what the backup `parent` would overwrite in the images of the stopped
  * VM. Gets the point's name, and the number of bytes in which the disks differ.
  */
-int kmr_ctl_undo_point_make(const struct kmr_ctl_vm *vm, const char *store,
-                            const char *parent, const GPtrArray *images,
-                            char **ret_name, uint64_t *ret_bytes,
-                            char **ret_error);
+kmr_err kmr_ctl_undo_point_make(const struct kmr_ctl_vm *vm, const char *store,
+                                const char *parent, const GPtrArray *images,
+                                char **ret_name, uint64_t *ret_bytes);
 
 /* Returns true if the undo point `name` has exactly these images. */
 bool kmr_ctl_undo_point_matches(const char *store, const char *name,
                                 const GPtrArray *images);
 
 /* These get and set the point of `restore --undo`. NULL stands for none. */
-int kmr_ctl_undo_point_last(const char *store, char **ret_name,
-                            char **ret_error);
-int kmr_ctl_undo_point_set_last(const char *store, const char *name,
-                                char **ret_error);
+kmr_err kmr_ctl_undo_point_last(const char *store, char **ret_name);
+kmr_err kmr_ctl_undo_point_set_last(const char *store, const char *name);
 
 /* Makes a restore's record say how to return to the optional point `name`. */
 void kmr_ctl_undo_point_advise(struct kmr_ctl_operation *op, const char *name);

@@ -57,7 +57,7 @@ GPtrArray *kmr_ctl_check_collect(const char *path, const char *text,
     if (storage == KMR_CTL_STORAGE_RESERVED &&
         kmr_finding_count_errors(findings) == 0 &&
         (xml || g_file_get_contents(path, &xml, NULL, NULL)) &&
-        kmr_ctl_reservation_run("show", xml, &error) != 0) {
+        CATCH(&error, kmr_ctl_reservation_run("show", xml)) != 0) {
         kmr_finding_add(findings, true, 0, "storage", error);
     }
     return findings;

@@ -82,8 +82,8 @@ json_t *kmr_ctl_checksum_node(const char *node, const json_t *request)
 /* ---- In the command ---- */
 
 /* Gets the image's size, and removes the `hosts` that have no copy. */
-static int compare_chunk(const char *path, json_int_t offset, json_t *hosts,
-                         json_int_t *ret_bytes, char **ret_error)
+static kmr_err compare_chunk(const char *path, json_int_t offset, json_t *hosts,
+                             json_int_t *ret_bytes)
 {
     json_auto_t *request = json_pack("{s:s, s:I, s:O}", "path", path, "offset",
                                      offset, "hosts", hosts);
@@ -91,11 +91,8 @@ static int compare_chunk(const char *path, json_int_t offset, json_t *hosts,
     const char *node, *first = NULL;
     json_t *unused;
     void *next;
-    int err = kmr_ctl_nodes_run("checksum", request, &results, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_nodes_run("checksum", request, &results));
     json_object_foreach_safe(hosts, next, node, unused)
     {
         const json_t *result = json_object_get(results, node);
@@ -108,16 +105,14 @@ static int compare_chunk(const char *path, json_int_t offset, json_t *hosts,
                    node);
             json_object_del(hosts, node);
         } else if (code || !json_object_get(result, "sha256")) {
-            return kmr_ctl_error_set(ret_error, -EIO, "%s cannot check %s: %s",
-                                     node, path,
-                                     code ? strerror(code)
-                                          : "start its kemarid");
+            return kmr_ctl_fail(-EIO, "%s cannot check %s: %s", node, path,
+                                code ? strerror(code) : "start its kemarid");
         } else if (!first) {
             first = node;
             *ret_bytes = kmr_ctl_json_int(result, "bytes");
         } else if (!json_equal(result, json_object_get(results, first))) {
-            return kmr_ctl_error_set(
-                ret_error, -EINVAL,
+            return kmr_ctl_fail(
+                -EINVAL,
                 "%s differs between %s and %s; copy the right image to all "
                 "hosts",
                 path, first, node);
@@ -126,19 +121,18 @@ static int compare_chunk(const char *path, json_int_t offset, json_t *hosts,
     return 0;
 }
 
-int kmr_ctl_checksum_compare_file(const char *vm, const char *path,
-                                  char **ret_error)
+kmr_err kmr_ctl_checksum_compare_file(const char *vm, const char *path)
 {
     json_auto_t *hosts = NULL;
     json_int_t bytes = 1;
-    int err = kmr_ctl_nodes_hosts(vm, &hosts, ret_error);
+    int err = kmr_ctl_nodes_hosts(vm, &hosts);
 
     printf("Comparing the hosts' copies of %s\n", path);
     for (json_int_t at = 0; !err && at < bytes; at += CHUNK_BYTES) {
         if (at > 0) {
             kmr_ctl_progress_bytes("  compared", (uint64_t)at, (uint64_t)bytes);
         }
-        err = compare_chunk(path, at, hosts, &bytes, ret_error);
+        err = compare_chunk(path, at, hosts, &bytes);
     }
     return err;
 }
@@ -147,7 +141,7 @@ int kmr_ctl_checksum_compare_file(const char *vm, const char *path,
  * A new standby makes this test, too. But a boot on a host that has another
  * disk under this name would already give the guest the wrong data.
  */
-static int check_shared(const char *vm, const xmlNode *disk, char **ret_error)
+static kmr_err check_shared(const char *vm, const xmlNode *disk)
 {
     g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
     json_auto_t *hosts = NULL, *request = NULL, *results = NULL;
@@ -160,20 +154,18 @@ static int check_shared(const char *vm, const xmlNode *disk, char **ret_error)
         !kmr_ctl_replica_images_source_path(disk, path)) {
         return 0;
     }
-    if ((err = kmr_ctl_nodes_hosts(vm, &hosts, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_nodes_hosts(vm, &hosts));
     request = json_pack("{s:s, s:b, s:O}", "path", path, "identify", true,
                         "hosts", hosts);
-    err = kmr_ctl_nodes_run("checksum", request, &results, ret_error);
+    err = kmr_ctl_nodes_run("checksum", request, &results);
     json_object_foreach(results, node, result) {
         if (!json_object_get(result, "identity")) {
             continue;
         }
         first = first ? first : node;
         if (!json_equal(result, json_object_get(results, first))) {
-            return kmr_ctl_error_set(
-                ret_error, -EINVAL,
+            return kmr_ctl_fail(
+                -EINVAL,
                 "disk %s of %s: %s is not the same disk on %s and %s; attach "
                 "the shared one to both, or use --disks=replicated",
                 target, vm, path, first, node);
@@ -183,16 +175,16 @@ static int check_shared(const char *vm, const xmlNode *disk, char **ret_error)
 }
 
 /* Compares `images`, which maps each path to the target of its disk. */
-static int compare(const char *vm, json_t *images, char **ret_error)
+static kmr_err compare(const char *vm, json_t *images)
 {
     const char *path;
     json_t *target;
 
     json_object_foreach(images, path, target) {
-        int err = kmr_ctl_checksum_compare_file(vm, path, ret_error);
+        int err = kmr_ctl_checksum_compare_file(vm, path);
 
         if (err) {
-            return kmr_ctl_error_prefix(ret_error, err, "disk %s of %s: ",
+            return kmr_ctl_error_prefix(err, "disk %s of %s: ",
                                         json_string_value(target), vm);
         }
     }
@@ -232,20 +224,22 @@ static json_t *list_all(const struct kmr_ctl_definition *definition)
     return images;
 }
 
-int kmr_ctl_checksum_compare_disk(const struct kmr_ctl_definition *definition,
-                                  const xmlNode *disk, char **ret_error)
+kmr_err kmr_ctl_checksum_compare_disk(
+    const struct kmr_ctl_definition *definition, const xmlNode *disk)
 {
     json_auto_t *images = json_object();
     int err = definition->storage == KMR_CTL_STORAGE_REPLICATED
                   ? 0
-                  : check_shared(definition->vm, disk, ret_error);
+                  : check_shared(definition->vm, disk);
 
     list_disk(definition, disk, images);
-    return err ? err : compare(definition->vm, images, ret_error);
+    if (err) {
+        return err;
+    }
+    return compare(definition->vm, images);
 }
 
-static int check_all_shared(const struct kmr_ctl_definition *definition,
-                            char **ret_error)
+static kmr_err check_all_shared(const struct kmr_ctl_definition *definition)
 {
     xmlDoc *doc = kmr_xml_parse(definition->xml, strlen(definition->xml));
     const xmlNode *disk =
@@ -253,15 +247,14 @@ static int check_all_shared(const struct kmr_ctl_definition *definition,
     int err = 0;
 
     for (; disk && !err; disk = kmr_xml_find(disk, "following-sibling::disk")) {
-        err = check_shared(definition->vm, disk, ret_error);
+        err = check_shared(definition->vm, disk);
     }
     xmlFreeDoc(doc);
     return err;
 }
 
-int kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
-                             const struct kmr_ctl_definition *old,
-                             char **ret_error)
+kmr_err kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
+                                 const struct kmr_ctl_definition *old)
 {
     json_auto_t *images = list_all(definition);
     json_auto_t *known = old ? list_all(old) : NULL;
@@ -269,10 +262,13 @@ int kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
     json_t *unused;
     int err = definition->storage == KMR_CTL_STORAGE_REPLICATED
                   ? 0
-                  : check_all_shared(definition, ret_error);
+                  : check_all_shared(definition);
 
     json_object_foreach(known, path, unused) {
         json_object_del(images, path);
     }
-    return err ? err : compare(definition->vm, images, ret_error);
+    if (err) {
+        return err;
+    }
+    return compare(definition->vm, images);
 }

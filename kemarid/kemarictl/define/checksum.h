@@ -12,22 +12,21 @@
 
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/definition.h"
 
 /* Compares one file on the hosts of `vm`. */
-int kmr_ctl_checksum_compare_file(const char *vm, const char *path,
-                                  char **ret_error);
+kmr_err kmr_ctl_checksum_compare_file(const char *vm, const char *path);
 
 /* Compares the images of a <disk> for the VM that has `definition`. */
-int kmr_ctl_checksum_compare_disk(const struct kmr_ctl_definition *definition,
-                                  const xmlNode *disk, char **ret_error);
+kmr_err kmr_ctl_checksum_compare_disk(
+    const struct kmr_ctl_definition *definition, const xmlNode *disk);
 
 /*
  * Compares all images of `definition` that the optional `old` has not compared.
  */
-int kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
-                             const struct kmr_ctl_definition *old,
-                             char **ret_error);
+kmr_err kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
+                                 const struct kmr_ctl_definition *old);
 
 /* Runs one node's part, and returns its new result. */
 json_t *kmr_ctl_checksum_node(const char *node, const json_t *request);

@@ -71,9 +71,8 @@ static bool has_data(xmlDoc *doc)
     return false;
 }
 
-int kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
-                           struct kmr_ctl_definition *new, bool installs,
-                           char **ret_error)
+kmr_err kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
+                               struct kmr_ctl_definition *new, bool installs)
 {
     g_autoptr(xmlDoc) doc = kmr_xml_parse(new->xml, strlen(new->xml));
     bool allowed = installs ||
@@ -86,9 +85,9 @@ int kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
 
     kmr_ctl_convert_clear(&conversion);
     if (!xml) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "%s cannot be protected; fix the errors above",
-                                 new->vm);
+        return kmr_ctl_fail(-EINVAL,
+                            "%s cannot be protected; fix the errors above",
+                            new->vm);
     }
     g_free(new->xml);
     new->xml = xml;
@@ -97,12 +96,12 @@ int kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
 
 /* ---- This node's images ---- */
 
-static int refuse_missing(const struct kmr_ctl_operation *op,
-                          const struct kmr_ctl_definition *new,
-                          const char *path, char **ret_error)
+static kmr_err refuse_missing(const struct kmr_ctl_operation *op,
+                              const struct kmr_ctl_definition *new,
+                              const char *path)
 {
-    return kmr_ctl_error_set(
-        ret_error, -ENOENT, "%s lacks %s; %s", op->vm.node, path,
+    return kmr_ctl_fail(
+        -ENOENT, "%s lacks %s; %s", op->vm.node, path,
         new->origin && !g_str_has_prefix(path, "/dev/")
             ? "to create it, add --size, such as --size=20G. If another node "
               "has the data, add --origin=NODE"
@@ -113,9 +112,9 @@ static int refuse_missing(const struct kmr_ctl_operation *op,
  * Adds the images that --size creates to `sizes`, and gets the domain without
  * them, to g_free().
  */
-static int list_missing(const struct kmr_ctl_operation *op,
-                        const struct kmr_ctl_definition *new, json_t *sizes,
-                        char **ret_xml, char **ret_error)
+static kmr_err list_missing(const struct kmr_ctl_operation *op,
+                            const struct kmr_ctl_definition *new, json_t *sizes,
+                            char **ret_xml)
 {
     const char *size = kmr_ctl_command_value(op->args, "--size");
     g_autoptr(xmlDoc) doc = kmr_xml_parse(new->xml, strlen(new->xml));
@@ -128,7 +127,7 @@ static int list_missing(const struct kmr_ctl_operation *op,
             continue;
         }
         if (!size || !new->origin || g_str_has_prefix(path, "/dev/")) {
-            return refuse_missing(op, new, path, ret_error);
+            return refuse_missing(op, new, path);
         }
         kmr_xml_prop(kmr_xml_child(n, "target"), "dev", target, sizeof(target));
         kmr_ctl_provision_add_size(sizes, target, kmr_ctl_size_parse(size), 0);
@@ -139,9 +138,9 @@ static int list_missing(const struct kmr_ctl_operation *op,
 }
 
 /* Without a source, this node gets its images as any other host does. */
-static int provide_here(const struct kmr_ctl_operation *op,
-                        const struct kmr_ctl_definition *new, json_t *sizes,
-                        bool apply, char **ret_error)
+static kmr_err provide_here(const struct kmr_ctl_operation *op,
+                            const struct kmr_ctl_definition *new, json_t *sizes,
+                            bool apply)
 {
     const char *node = op->vm.node;
     json_auto_t *request =
@@ -154,8 +153,7 @@ static int provide_here(const struct kmr_ctl_operation *op,
     size_t i;
 
     if (line) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "%s: %s", node,
-                                 json_string_value(line));
+        return kmr_ctl_fail(-EINVAL, "%s: %s", node, json_string_value(line));
     }
     json_array_foreach(json_object_get(result, "actions"), i, line) {
         printf("  %s: %s\n", node, json_string_value(line));
@@ -163,17 +161,16 @@ static int provide_here(const struct kmr_ctl_operation *op,
     return 0;
 }
 
-int kmr_ctl_create_images(const struct kmr_ctl_operation *op,
-                          const struct kmr_ctl_definition *new,
-                          char **ret_error)
+kmr_err kmr_ctl_create_images(const struct kmr_ctl_operation *op,
+                              const struct kmr_ctl_definition *new)
 {
     json_auto_t *sizes = json_object();
     g_autofree char *rest = NULL;
     int err = kmr_ctl_create_is_new(op) && is_here(op, new)
-                  ? list_missing(op, new, sizes, &rest, ret_error)
+                  ? list_missing(op, new, sizes, &rest)
                   : 0;
 
-    return err ? err : provide_here(op, new, sizes, true, ret_error);
+    return err ? err : provide_here(op, new, sizes, true);
 }
 
 /* ---- The plan ---- */
@@ -188,18 +185,18 @@ static struct kmr_ctl_provision provision_of(
     };
 }
 
-static int measure_here(const struct kmr_ctl_operation *op,
-                        const struct kmr_ctl_definition *new,
-                        struct kmr_ctl_provision *provision, char **ret_error)
+static kmr_err measure_here(const struct kmr_ctl_operation *op,
+                            const struct kmr_ctl_definition *new,
+                            struct kmr_ctl_provision *provision)
 {
     g_autofree char *rest = NULL, *measured = NULL;
     int err;
 
     provision->sizes = json_object();
-    if ((err = list_missing(op, new, provision->sizes, &rest, ret_error)) ||
-        (err = provide_here(op, new, provision->sizes, false, ret_error)) ||
+    if ((err = list_missing(op, new, provision->sizes, &rest)) ||
+        (err = provide_here(op, new, provision->sizes, false)) ||
         !provision->replicated ||
-        (err = kmr_ctl_provision_measure(rest, &measured, ret_error))) {
+        (err = kmr_ctl_provision_measure(rest, &measured))) {
         return err;
     }
     json_object_update_new(provision->sizes, json_loads(measured, 0, NULL));
@@ -215,88 +212,82 @@ static bool has_run_before(const struct kmr_ctl_definition *new)
     return found;
 }
 
-static int check_hosts(struct kmr_ctl_operation *op,
-                       const struct kmr_ctl_definition *new, char **ret_error)
+static kmr_err check_hosts(struct kmr_ctl_operation *op,
+                           const struct kmr_ctl_definition *new)
 {
     struct kmr_ctl_provision provision = provision_of(new, op->vm.node);
     struct kmr_ctl_local_domain domain;
-    int err = kmr_ctl_local_domain_get(new->vm, &domain, ret_error);
+    int err = kmr_ctl_local_domain_get(new->vm, &domain);
 
     if (!err && (domain.persistent || domain.state != KMR_CTL_RUN_OFF)) {
-        return kmr_ctl_error_set(ret_error, -EEXIST,
-                                 "libvirt already has a domain %s; choose "
-                                 "another name, or run: kemarictl adopt %s",
-                                 new->vm, new->vm);
+        return kmr_ctl_fail(-EEXIST,
+                            "libvirt already has a domain %s; choose "
+                            "another name, or run: kemarictl adopt %s",
+                            new->vm, new->vm);
     }
     if (!err) {
-        err = is_here(op, new)
-                  ? measure_here(op, new, &provision, ret_error)
-                  : kmr_ctl_provision_ask_sizes(&provision, ret_error);
+        err = is_here(op, new) ? measure_here(op, new, &provision)
+                               : kmr_ctl_provision_ask_sizes(&provision);
     }
     /*
      * A VM that `undefine` has left its replicas is not new. Their histories
      * must stay, because they decide which one boots.
      */
-    if (!err && (err = kmr_ctl_provision(&provision, ret_error)) == -EINVAL &&
+    if (!err && (err = kmr_ctl_provision(&provision)) == -EINVAL &&
         has_run_before(new)) {
-        g_clear_pointer(ret_error, g_free);
         op->record.kind = 0;
         provision.keep_data = true;
-        err = kmr_ctl_provision(&provision, ret_error);
+        err = kmr_ctl_provision(&provision);
     }
     json_decref(provision.sizes);
     return err;
 }
 
-int kmr_ctl_create_check(struct kmr_ctl_operation *op,
-                         const struct kmr_ctl_definition *new, char **ret_error)
+kmr_err kmr_ctl_create_check(struct kmr_ctl_operation *op,
+                             const struct kmr_ctl_definition *new)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
     if (vm->unfinished.kind && !op->resuming) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     if (vm->has_site || vm->resource.config[0]) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "%s has %s; define it without --start",
-                                 vm->name,
-                                 vm->has_site ? "a second site"
-                                              : "a resource with a file");
+        return kmr_ctl_fail(-EINVAL, "%s has %s; define it without --start",
+                            vm->name,
+                            vm->has_site ? "a second site"
+                                         : "a resource with a file");
     }
-    if ((vm->has_resource &&
-         (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error))) ||
-        (err = kmr_ctl_precondition_require(
-             vm->has_resource ? KMR_CTL_OCCASION_START
-                              : KMR_CTL_OCCASION_FIRST_START,
-             vm->name, new->storage == KMR_CTL_STORAGE_SHARED, ret_error))) {
-        return err;
+    if (vm->has_resource) {
+        TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE));
     }
+    TRY(kmr_ctl_precondition_require(vm->has_resource
+                                         ? KMR_CTL_OCCASION_START
+                                         : KMR_CTL_OCCASION_FIRST_START,
+                                     vm->name,
+                                     new->storage == KMR_CTL_STORAGE_SHARED));
     if (!kmr_ctl_create_is_new(op)) {
         return 0;
     }
     op->record.kind = KMR_CTL_UNFINISHED_CREATE;
-    return check_hosts(op, new, ret_error);
+    return check_hosts(op, new);
 }
 
 /* ---- The start ---- */
 
-static int provide(const struct kmr_ctl_vm *vm, bool keep_data,
-                   char **ret_error)
+static kmr_err provide(const struct kmr_ctl_vm *vm, bool keep_data)
 {
     struct kmr_ctl_provision provision = provision_of(vm->definition, vm->node);
-    int err = provision.replicated
-                  ? kmr_ctl_provision_ask_sizes(&provision, ret_error)
-                  : 0;
+    int err =
+        provision.replicated ? kmr_ctl_provision_ask_sizes(&provision) : 0;
 
     provision.apply = true;
     provision.keep_data = keep_data;
-    err = err ? err : kmr_ctl_provision(&provision, ret_error);
+    err = err ? err : kmr_ctl_provision(&provision);
     json_decref(provision.sizes);
     return err;
 }
 
-int kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm)
 {
     int err;
 
@@ -304,38 +295,38 @@ int kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm, char **ret_error)
     if (vm->resource.enabled) {
         return 0;
     }
-    err = provide(vm, false, ret_error);
+    err = provide(vm, false);
     return err || g_strcmp0(vm->definition->origin, vm->node) != 0
                ? err
-               : kmr_ctl_records_accept_images(vm, ret_error);
+               : kmr_ctl_records_accept_images(vm);
 }
 
 /* Once the definition is stored, the XML is no longer needed. */
-static int record_definition(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err record_definition(struct kmr_ctl_operation *op)
 {
     g_snprintf(op->record.finish, sizeof(op->record.finish),
                "kemarictl start %s", op->vm.name);
-    return kmr_ctl_unfinished_record(&op->record, ret_error);
+    return kmr_ctl_unfinished_record(&op->record);
 }
 
-int kmr_ctl_create_start(struct kmr_ctl_operation *op, char **ret_error)
+kmr_err kmr_ctl_create_start(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
     int err;
 
     op->unfinished = op->await_protection = true;
-    if ((err = kmr_ctl_vm_load(vm, ret_error)) ||
-        (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION, ret_error)) ||
-        (op->record.kind && ((err = record_definition(op, ret_error)) ||
-                             (err = kmr_ctl_create_replicas(vm, ret_error)))) ||
+    if ((err = kmr_ctl_vm_load(vm)) ||
+        (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION)) ||
+        (op->record.kind && ((err = record_definition(op)) ||
+                             (err = kmr_ctl_create_replicas(vm)))) ||
         (!op->record.kind && !vm->has_resource && vm->generation == 0 &&
-         (err = provide(vm, true, ret_error))) ||
-        (err = kmr_ctl_precondition_establish(ret_error)) ||
-        (err = kmr_ctl_vm_resource_create(vm->name, ret_error)) ||
-        (err = kmr_ctl_vm_clear_failures(vm, ret_error)) ||
-        (err = kmr_ctl_operation_boot(op, ret_error))) {
+         (err = provide(vm, true))) ||
+        (err = kmr_ctl_precondition_establish()) ||
+        (err = kmr_ctl_vm_resource_create(vm->name)) ||
+        (err = kmr_ctl_vm_clear_failures(vm)) ||
+        (err = kmr_ctl_operation_boot(op))) {
         return err;
     }
     printf("%s runs on %s\n", vm->name, vm->primary);
-    return kmr_ctl_vm_load(vm, ret_error);
+    return kmr_ctl_vm_load(vm);
 }

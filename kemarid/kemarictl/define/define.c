@@ -44,24 +44,24 @@ struct request {
 
 /* ---- The storage mode ---- */
 
-static int check_origin(const char *node, char **ret_error)
+static kmr_err check_origin(const char *node)
 {
     g_autofree char *path =
         g_strdup_printf("/cib/configuration/nodes/node[@uname='%s']", node);
     xmlDoc *doc = NULL;
-    int err = kmr_ctl_cib_query(path, &doc, ret_error);
+    int err = kmr_ctl_cib_query(path, &doc);
 
     if (!err && !kmr_xml_child(xmlDocGetRootElement(doc), "node")) {
-        err = kmr_ctl_error_set(ret_error, -EINVAL,
-                                "--origin: the cluster has no node %s", node);
+        err =
+            kmr_ctl_fail(-EINVAL, "--origin: the cluster has no node %s", node);
     }
     xmlFreeDoc(doc);
     return err;
 }
 
 /* An option that is not given keeps its present value. */
-static int choose_storage(const struct kmr_ctl_operation *op,
-                          struct kmr_ctl_definition *new, char **ret_error)
+static kmr_err choose_storage(const struct kmr_ctl_operation *op,
+                              struct kmr_ctl_definition *new)
 {
     const char *disks = kmr_ctl_command_value(op->args, "--disks");
     const char *origin = kmr_ctl_command_value(op->args, "--origin");
@@ -76,19 +76,18 @@ static int choose_storage(const struct kmr_ctl_operation *op,
         xmlFreeDoc(doc);
     }
     if (disks && !kmr_ctl_definition_parse_storage(disks, &new->storage)) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "--disks must be shared, replicated or reserved");
+        return kmr_ctl_fail(-EINVAL,
+                            "--disks must be shared, replicated or reserved");
     }
     if (new->storage != KMR_CTL_STORAGE_REPLICATED) {
-        return origin ? kmr_ctl_error_set(ret_error, -EINVAL,
-                                          "--origin needs --disks=replicated")
-                      : 0;
+        return origin
+                   ? kmr_ctl_fail(-EINVAL, "--origin needs --disks=replicated")
+                   : 0;
     }
     new->origin = g_strdup(origin               ? origin
                            : old && old->origin ? old->origin
                                                 : op->vm.node);
-    return origin ? check_origin(origin, ret_error) : 0;
+    return origin ? check_origin(origin) : 0;
 }
 
 /* ---- Changes of an existing definition ---- */
@@ -122,8 +121,8 @@ static char *describe_disks(const struct kmr_domxml *dom)
  * standby, the conflict check, the libvirt hook and a site's final copy all
  * rely on that.
  */
-static int check_change(const struct kmr_ctl_vm *vm,
-                        const struct kmr_ctl_definition *new, char **ret_error)
+static kmr_err check_change(const struct kmr_ctl_vm *vm,
+                            const struct kmr_ctl_definition *new)
 {
     const struct kmr_ctl_definition *old = vm->definition;
     struct kmr_domxml *before = kmr_ctl_definition_conflict_parse(old);
@@ -135,19 +134,19 @@ static int check_change(const struct kmr_ctl_vm *vm,
 
     if (before && after &&
         strcmp(kmr_domxml_uuid(before), kmr_domxml_uuid(after)) != 0) {
-        err = kmr_ctl_error_set(ret_error, -EEXIST,
-                                "%s already exists with the UUID %s; keep "
-                                "that <uuid>, or choose another <name>",
-                                vm->name, kmr_domxml_uuid(before));
+        err = kmr_ctl_fail(-EEXIST,
+                           "%s already exists with the UUID %s; keep "
+                           "that <uuid>, or choose another <name>",
+                           vm->name, kmr_domxml_uuid(before));
     } else if (active && (old->storage != new->storage ||
                           g_strcmp0(old->origin, new->origin) != 0)) {
-        err = kmr_ctl_error_set(ret_error, -EBUSY,
-                                "to change the storage mode or origin of %s, "
-                                "first run: kemarictl stop %s",
-                                vm->name, vm->name);
+        err = kmr_ctl_fail(-EBUSY,
+                           "to change the storage mode or origin of %s, "
+                           "first run: kemarictl stop %s",
+                           vm->name, vm->name);
     } else if (active && before && g_strcmp0(old_disks, new_disks) != 0) {
-        err = kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        err = kmr_ctl_fail(
+            -EBUSY,
             "to change the writable disks of %s, use `kemarictl attach` and "
             "`detach`, or first run: kemarictl stop %s",
             vm->name, vm->name);
@@ -160,7 +159,7 @@ static int check_change(const struct kmr_ctl_vm *vm,
 /* ---- define ---- */
 
 /* A conversion has printed the findings, but has not tested a reservation. */
-static int check_file(const struct request *request, char **ret_error)
+static kmr_err check_file(const struct request *request)
 {
     const struct kmr_ctl_definition *new = request->new;
     const char *path = request->input.source;
@@ -177,8 +176,8 @@ static int check_file(const struct request *request, char **ret_error)
         }
     }
     if (kmr_finding_count_errors(findings) > 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "%s cannot be protected with --disks=%s; fix the errors above",
             new->vm, kmr_ctl_definition_storage_name(new->storage));
     }
@@ -260,38 +259,36 @@ static void warn_of_origin(const struct kmr_ctl_vm *vm,
 }
 
 /* Checks that the present definition, if any, may be replaced. */
-static int check_old(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_old(struct kmr_ctl_operation *op)
 {
     const struct request *request = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
     g_autofree char *error = NULL;
-    int err = vm->definition
-                  ? 0
-                  : kmr_ctl_definition_get(vm->name, &vm->definition, &error);
+    int err =
+        vm->definition
+            ? 0
+            : CATCH(&error, kmr_ctl_definition_get(vm->name, &vm->definition));
 
     /* A damaged definition cannot supply the storage mode. */
     if (err && err != -ENOENT &&
         !(err == -EUCLEAN && kmr_ctl_command_value(op->args, "--disks"))) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error);
+        return kmr_ctl_fail(err, "%s", error);
     }
     /* An unfinished operation allows only the repair of a lost definition. */
     if (!err && vm->unfinished.kind && !op->resuming) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     if (request->edited &&
         (err || strcmp(vm->definition->xml, request->edited->xml) != 0)) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
-            "another command has changed %s meanwhile; edit it again",
+        return kmr_ctl_fail(
+            -ESTALE, "another command has changed %s meanwhile; edit it again",
             vm->name);
     }
     /* Another run of virt-install has chosen another UUID. */
     if (op->resuming && kmr_ctl_create_is_new(op)) {
         g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
     }
-    return vm->has_resource
-               ? 0
-               : kmr_ctl_vm_resource_check_id(vm->name, NULL, ret_error);
+    return vm->has_resource ? 0 : kmr_ctl_vm_resource_check_id(vm->name, NULL);
 }
 
 /* Returns the file of the TPM state image to g_free(), or NULL. */
@@ -309,31 +306,30 @@ static char *tpm_file_of(const struct kmr_ctl_definition *definition)
  * Pins `new`. If that chooses a TPM state image, an earlier VM of this name may
  * have left a state in it, and the boot would overwrite the guest's own TPM.
  */
-static int pin(struct kmr_ctl_definition *new,
-               const struct kmr_ctl_definition *old, char **ret_error)
+static kmr_err pin(struct kmr_ctl_definition *new,
+                   const struct kmr_ctl_definition *old)
 {
     g_autofree char *named = tpm_file_of(new), *pinned = NULL, *error = NULL;
     g_autofree char *previous = old ? tpm_file_of(old) : NULL;
-    int err = kmr_ctl_definition_pin(new, old, ret_error);
+    int err = kmr_ctl_definition_pin(new, old);
 
     if (err || named || !(pinned = tpm_file_of(new)) ||
         g_strcmp0(pinned, previous) == 0) {
         return err;
     }
-    err = kmr_ctl_definition_pin_check_tpm(new->xml, &error);
-    return err ? kmr_ctl_error_set(
-                     ret_error, err,
-                     "%s. If the image is this guest's current "
-                     "one, add it as the disk " KMR_DOMXML_TPM_TARGET,
-                     error)
+    err = CATCH(&error, kmr_ctl_definition_pin_check_tpm(new->xml));
+    return err ? kmr_ctl_fail(err,
+                              "%s. If the image is this guest's current "
+                              "one, add it as the disk " KMR_DOMXML_TPM_TARGET,
+                              error)
                : 0;
 }
 
-static int read_file(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err read_file(struct kmr_ctl_operation *op)
 {
     struct request *request = op->state;
     int err = kmr_ctl_domain_input_read(request->path, request->starts,
-                                        &request->input, ret_error);
+                                        &request->input);
     const struct kmr_domxml *dom = request->input.dom;
 
     if (err) {
@@ -344,64 +340,58 @@ static int read_file(struct kmr_ctl_operation *op, char **ret_error)
         g_strdup(op->vm.name ? op->vm.name : kmr_domxml_name(dom));
     request->new->xml = kmr_xml_dump(kmr_domxml_doc(dom), "UTF-8");
     op->vm.name = request->new->vm;
-    return request->new->xml
-               ? 0
-               : kmr_ctl_error_set(ret_error, -ENOMEM, "out of memory");
+    return request->new->xml ? 0 : kmr_ctl_fail(-ENOMEM, "out of memory");
 }
 
-static int parse_define(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse_define(struct kmr_ctl_operation *op)
 {
     const char *size = kmr_ctl_command_value(op->args, "--size");
     struct request *request = op->state;
 
     request->starts = kmr_ctl_command_flag(op->args, "--start");
     if (size && !request->starts) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "--size needs --start");
+        return kmr_ctl_fail(-EINVAL, "--size needs --start");
     }
     if (size && kmr_ctl_size_parse(size) == 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "invalid size %s: give it with M, G or T, such as 20G", size);
+        return kmr_ctl_fail(
+            -EINVAL, "invalid size %s: give it with M, G or T, such as 20G",
+            size);
     }
     op->record.kind = 0; /* See kmr_ctl_create_check(). */
     request->path = g_strdup(op->args->operands[0]);
-    return read_file(op, ret_error);
+    return read_file(op);
 }
 
 /* A change of the XML must stay possible, whatever the cluster lacks. */
-static int check_cluster(const struct kmr_ctl_definition *new,
-                         const struct kmr_ctl_definition *old, char **ret_error)
+static kmr_err check_cluster(const struct kmr_ctl_definition *new,
+                             const struct kmr_ctl_definition *old)
 {
     return old && old->storage == new->storage
                ? 0
                : kmr_ctl_precondition_require(KMR_CTL_OCCASION_DEFINE, new->vm,
                                               new->storage ==
-                                                  KMR_CTL_STORAGE_SHARED,
-                                              ret_error);
+                                                  KMR_CTL_STORAGE_SHARED);
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct request *request = op->state;
     struct kmr_ctl_definition *new = request->new;
     const struct kmr_ctl_vm *vm = &op->vm;
     int err = 0;
 
-    if (!new || (err = check_old(op, ret_error)) ||
-        (err = choose_storage(op, new, ret_error)) ||
-        (err = kmr_ctl_definition_validate(new, ret_error)) ||
+    if (!new || (err = check_old(op)) || (err = choose_storage(op, new)) ||
+        (err = kmr_ctl_definition_validate(new)) ||
         ((request->starts || request->input.installs) &&
-         (err = kmr_ctl_create_convert(op, new, request->input.installs,
-                                       ret_error))) ||
-        (err = pin(new, vm->definition, ret_error)) ||
-        (vm->definition && (err = check_change(vm, new, ret_error))) ||
-        (err = kmr_ctl_definition_conflict_check_edit(new, vm->definition,
-                                                      ret_error)) ||
-        (err = kmr_ctl_host_memory_check(vm, new, ret_error)) ||
-        (err = check_cluster(new, vm->definition, ret_error)) ||
-        (err = check_file(request, ret_error)) ||
-        (err = kmr_ctl_references_check(new, vm->definition, ret_error)) ||
-        (err = kmr_ctl_checksum_compare(new, request->edited, ret_error))) {
+         (err = kmr_ctl_create_convert(op, new, request->input.installs))) ||
+        (err = pin(new, vm->definition)) ||
+        (vm->definition && (err = check_change(vm, new))) ||
+        (err = kmr_ctl_definition_conflict_check_edit(new, vm->definition)) ||
+        (err = kmr_ctl_host_memory_check(vm, new)) ||
+        (err = check_cluster(new, vm->definition)) ||
+        (err = check_file(request)) ||
+        (err = kmr_ctl_references_check(new, vm->definition)) ||
+        (err = kmr_ctl_checksum_compare(new, request->edited))) {
         return err;
     }
     printf("Plan: the definition of %s is %s, with %s disks.\n", vm->name,
@@ -413,14 +403,14 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     request->done = op->dry_run;
     if (request->starts) {
-        return kmr_ctl_create_check(op, new, ret_error);
+        return kmr_ctl_create_check(op, new);
     }
     warn_of_record(vm, new->origin);
     warn_of_origin(vm, new);
     return 0;
 }
 
-static int store(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err store(struct kmr_ctl_operation *op)
 {
     struct request *request = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
@@ -429,21 +419,22 @@ static int store(struct kmr_ctl_operation *op, char **ret_error)
 
     /* The next boot may follow a failure, without `kemarictl start`. */
     if (request->new && op->vm.has_resource) {
-        err = kmr_ctl_boot_time_prepare(op->vm.name, request->new->xml,
-                                        ret_error);
+        err = kmr_ctl_boot_time_prepare(op->vm.name, request->new->xml);
     }
     if (request->new && !err && vm->primary[0] && vm->has_resource &&
         vm->definition && !vm->definition->file) {
         err = kmr_ctl_pending_edit_note(vm->name, vm->definition->xml,
-                                        request->new->xml, &pending, ret_error);
+                                        request->new->xml, &pending);
     }
     if (request->starts) {
-        err = err ? err : kmr_ctl_create_images(op, request->new, ret_error);
-        err = err ? err : kmr_ctl_definition_set(request->new, ret_error);
-        return err ? err : kmr_ctl_create_start(op, ret_error);
+        if (err) {
+            return err;
+        }
+        TRY(kmr_ctl_create_images(op, request->new));
+        TRY(kmr_ctl_definition_set(request->new));
+        return kmr_ctl_create_start(op);
     }
-    if (request->new && !err &&
-        !(err = kmr_ctl_definition_set(request->new, ret_error))) {
+    if (request->new && !err && !(err = kmr_ctl_definition_set(request->new))) {
         print_next_step(request->new, &vm->resource, pending);
     }
     request->done = !err;
@@ -469,30 +460,27 @@ static void clear(void *state)
 /* ---- edit ---- */
 
 /* Writes `xml` to a new private file for any editor, and gets its path. */
-static int write_draft(const char *xml, bool has_editor, char **ret_path,
-                       char **ret_error)
+static kmr_err write_draft(const char *xml, bool has_editor, char **ret_path)
 {
     g_autoptr(GError) error = NULL;
     g_autofree char *path = NULL;
     int fd = g_file_open_tmp("kemari-XXXXXX.xml", &path, &error), err = 0;
 
     if (fd < 0) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
+        return kmr_ctl_fail(-EIO, "%s", error->message);
     }
     if (dprintf(fd, "%s", xml) < 0) {
-        err = kmr_ctl_error_set(ret_error, -EIO, "cannot write %s: %s", path,
-                                strerror(errno));
+        err = kmr_ctl_fail(-EIO, "cannot write %s: %s", path, strerror(errno));
     }
     close(fd);
     /* The shell splits the variable, which may include options. */
     if (!err && has_editor &&
-        kmr_ctl_program_foreground(
+        QUIETLY(kmr_ctl_program_foreground(
             KMR_ARGV("sh", "-c", "exec ${VISUAL:-${EDITOR:-vi}} \"$1\"", "sh",
-                     path),
-            NULL) != 0) {
-        err = kmr_ctl_error_set(ret_error, -EIO,
-                                "the editor has failed, so nothing is changed; "
-                                "check $VISUAL and $EDITOR");
+                     path))) != 0) {
+        err =
+            kmr_ctl_fail(-EIO, "the editor has failed, so nothing is changed; "
+                               "check $VISUAL and $EDITOR");
     }
     if (err) {
         unlink(path);
@@ -503,28 +491,25 @@ static int write_draft(const char *xml, bool has_editor, char **ret_path,
 }
 
 /* The VM is locked only afterward, or an open editor would block backups. */
-static int parse_edit(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse_edit(struct kmr_ctl_operation *op)
 {
     struct request *request = op->state;
     g_autofree char *draft = NULL, *xml = NULL;
-    int err;
 
     request->has_editor = !kmr_ctl_edit_options_given(op->args);
-    if (kmr_ctl_definition_get(op->vm.name, &request->edited, ret_error) != 0 ||
+    if (kmr_ctl_definition_get(op->vm.name, &request->edited) != 0 ||
         (request->edited->file &&
-         kmr_ctl_definition_validate(request->edited, ret_error) != 0)) {
+         kmr_ctl_definition_validate(request->edited) != 0)) {
         return -EIO; /* Neither is a usage error. */
     }
-    if ((!request->has_editor &&
-         (err = kmr_ctl_edit_options_apply(op->args, request->edited->xml,
-                                           &draft, ret_error))) ||
-        (err = write_draft(draft ? draft : request->edited->xml,
-                           request->has_editor, &request->path, ret_error))) {
-        return err;
+    if (!request->has_editor) {
+        TRY(kmr_ctl_edit_options_apply(op->args, request->edited->xml, &draft));
     }
+    TRY(write_draft(draft ? draft : request->edited->xml, request->has_editor,
+                    &request->path));
     g_file_get_contents(request->path, &xml, NULL, NULL);
     if (g_strcmp0(xml, request->edited->xml) != 0) {
-        return read_file(op, ret_error);
+        return read_file(op);
     }
     printf("%s is unchanged.\n", op->vm.name);
     op->locking = KMR_CTL_LOCK_NONE;
@@ -539,7 +524,8 @@ static int dumpxml_main(const struct kmr_ctl_args *args)
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     g_autofree char *error = NULL;
 
-    if (kmr_ctl_definition_get(args->operands[0], &definition, &error) == 0 &&
+    if (CATCH(&error, kmr_ctl_definition_get(args->operands[0], &definition)) ==
+            0 &&
         (fputs(definition->xml, stdout) == EOF || fflush(stdout) != 0)) {
         error = g_strdup_printf("cannot write the XML: %s", strerror(errno));
     }

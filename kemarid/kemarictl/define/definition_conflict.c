@@ -167,8 +167,8 @@ static char *find_mac(const struct candidate *ours,
     return NULL;
 }
 
-static int compare(const struct candidate *ours,
-                   const struct kmr_ctl_definition *other, char **ret_error)
+static kmr_err compare(const struct candidate *ours,
+                       const struct kmr_ctl_definition *other)
 {
     struct kmr_domxml *theirs = kmr_ctl_definition_conflict_parse(other);
     const xmlNode *root = root_of(ours->dom);
@@ -182,37 +182,34 @@ static int compare(const struct candidate *ours,
         what = find_mac(ours, theirs);
     }
     kmr_domxml_free(theirs);
-    return what ? kmr_ctl_error_set(ret_error, -EEXIST,
-                                    "%s belongs to the VM %s; choose another",
-                                    what, other->vm)
+    return what ? kmr_ctl_fail(-EEXIST,
+                               "%s belongs to the VM %s; choose another", what,
+                               other->vm)
                 : 0;
 }
 
-static int compare_defined(const struct candidate *ours, const char *vm,
-                           char **ret_error)
+static kmr_err compare_defined(const struct candidate *ours, const char *vm)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *other = NULL;
     g_autofree char *error = NULL;
-    int err = kmr_ctl_definition_load(vm, &other, &error);
+    int err = CATCH(&error, kmr_ctl_definition_load(vm, &other));
 
     if (err == -ENOENT || err == -EUCLEAN || err == -EINVAL) {
         return 0; /* Such a VM cannot boot. */
     }
-    return err ? kmr_ctl_error_set(ret_error, err, "%s", error)
-               : compare(ours, other, ret_error);
+    return err ? kmr_ctl_fail(err, "%s", error) : compare(ours, other);
 }
 
 /*
  * Compares this node's file of each resource that has the parameter `config`.
  */
-static int compare_files(const struct candidate *ours, const char *vm,
-                         char **ret_error)
+static kmr_err compare_files(const struct candidate *ours, const char *vm)
 {
     xmlDoc *doc = NULL;
     int err = kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
                                 "//" KMR_CTL_CIB_VM
                                 "[*/nvpair[@name='config']/@value!='']",
-                                &doc, ret_error);
+                                &doc);
 
     for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc));
          n && !err; n = xmlNextElementSibling(n)) {
@@ -225,38 +222,37 @@ static int compare_files(const struct candidate *ours, const char *vm,
             printf("warning: cannot read %s; check that %s has other disks\n",
                    resource.config, name);
         } else if (strcmp(name, vm) != 0) {
-            err = compare(ours, other, ret_error);
+            err = compare(ours, other);
         }
     }
     xmlFreeDoc(doc);
     return err;
 }
 
-int kmr_ctl_definition_conflict_check_edit(
+kmr_err kmr_ctl_definition_conflict_check_edit(
     const struct kmr_ctl_definition *definition,
-    const struct kmr_ctl_definition *old, char **ret_error)
+    const struct kmr_ctl_definition *old)
 {
     struct candidate ours = {
         .dom = kmr_ctl_definition_conflict_parse(definition),
         .known = old ? kmr_ctl_definition_conflict_parse(old) : NULL,
     };
     g_auto(GStrv) vms = NULL;
-    int err = kmr_ctl_definition_list(&vms, ret_error);
+    int err = kmr_ctl_definition_list(&vms);
 
     for (char **vm = vms; !err && *vm; vm++) {
         if (strcmp(*vm, definition->vm) != 0) {
-            err = compare_defined(&ours, *vm, ret_error);
+            err = compare_defined(&ours, *vm);
         }
     }
-    err = err ? err : compare_files(&ours, definition->vm, ret_error);
+    err = err ? err : compare_files(&ours, definition->vm);
     kmr_domxml_free(ours.dom);
     kmr_domxml_free(ours.known);
     return err;
 }
 
-int kmr_ctl_definition_conflict_check(
-    const struct kmr_ctl_definition *definition, char **ret_error)
+kmr_err kmr_ctl_definition_conflict_check(
+    const struct kmr_ctl_definition *definition)
 {
-    return kmr_ctl_definition_conflict_check_edit(definition, definition,
-                                                  ret_error);
+    return kmr_ctl_definition_conflict_check_edit(definition, definition);
 }

@@ -10,6 +10,7 @@
 #include <libxml/tree.h>
 
 #include "hypervisor/domxml.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/definition.h"
 
 /*
@@ -35,15 +36,15 @@ char *kmr_ctl_definition_conflict_images(const xmlNode *disk);
  * are compared by name. The call blocks. Returns 0, or -errno and a message to
  * g_free().
  */
-int kmr_ctl_definition_conflict_check(
-    const struct kmr_ctl_definition *definition, char **ret_error);
+kmr_err kmr_ctl_definition_conflict_check(
+    const struct kmr_ctl_definition *definition);
 
 /*
  * Does the same for a definition that replaces `old`, which may be NULL. It
  * also refuses another VM's MAC address, unless `old` has that already.
  */
-int kmr_ctl_definition_conflict_check_edit(
+kmr_err kmr_ctl_definition_conflict_check_edit(
     const struct kmr_ctl_definition *definition,
-    const struct kmr_ctl_definition *old, char **ret_error);
+    const struct kmr_ctl_definition *old);
 
 #endif

@@ -151,9 +151,8 @@ static void pin_machine(const struct kmr_domxml *dom)
     pin_firmware(dom, emulator);
 }
 
-int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
-                           const struct kmr_ctl_definition *previous,
-                           char **ret_error)
+kmr_err kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
+                               const struct kmr_ctl_definition *previous)
 {
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *dom, *old = NULL;
@@ -162,7 +161,7 @@ int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
         kmr_domxml_read_text(xml, strlen(xml), definition->vm, &dom, &error);
 
     if (err) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error.text);
+        return kmr_ctl_fail(err, "%s", error.text);
     }
     if (previous) {
         kmr_domxml_read_text(previous->xml, strlen(previous->xml), previous->vm,
@@ -181,26 +180,26 @@ int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
     kmr_domxml_free(dom);
     kmr_domxml_free(old);
     if (!xml) {
-        return kmr_ctl_error_set(ret_error, -ENOMEM, "%s", strerror(ENOMEM));
+        return kmr_ctl_fail(-ENOMEM, "%s", strerror(ENOMEM));
     }
     g_free(definition->xml);
     definition->xml = xml;
     return 0;
 }
 
-int kmr_ctl_definition_pin_check_tpm(const char *xml, char **ret_error)
+kmr_err kmr_ctl_definition_pin_check_tpm(const char *xml)
 {
     xmlDoc *doc = kmr_xml_parse(xml, strlen(xml));
     const xmlNode *disk = kmr_domxml_tpm_image(xmlDocGetRootElement(doc));
     g_autofree char *name = kmr_xml_text(
         kmr_xml_find(disk, "source/@file | source/@dev | source/@name"));
     g_autoptr(GBytes) state = NULL;
-    int err = disk ? kmr_ctl_tpm_image_read(disk, &state, ret_error) : 0;
+    int err = disk ? kmr_ctl_tpm_image_read(disk, &state) : 0;
 
     xmlFreeDoc(doc);
     if (state) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
+        return kmr_ctl_fail(
+            -EEXIST,
             "%s has a TPM state, which would replace the guest's; "
             "move that image aside",
             name);

@@ -8,6 +8,7 @@
  * `virsh define` does.
  */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/definition.h"
 
 /*
@@ -16,11 +17,10 @@
  * "q35" by the versioned machine type, and firmware='efi' by this node's
  * choice. Returns 0, or -errno and a message to g_free().
  */
-int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
-                           const struct kmr_ctl_definition *previous,
-                           char **ret_error);
+kmr_err kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
+                               const struct kmr_ctl_definition *previous);
 
 /* Refuses a new definition's `xml` if its TPM state image has a state. */
-int kmr_ctl_definition_pin_check_tpm(const char *xml, char **ret_error);
+kmr_err kmr_ctl_definition_pin_check_tpm(const char *xml);
 
 #endif

@@ -19,8 +19,8 @@ static xmlNode *root_of(const struct kmr_domxml *dom)
 }
 
 /* The standard input may be a socket, which cannot be opened by a path. */
-static int read_text(const char *path, struct kmr_ctl_domain_input *input,
-                     size_t *ret_len, char **ret_error)
+static kmr_err read_text(const char *path, struct kmr_ctl_domain_input *input,
+                         size_t *ret_len)
 {
     bool is_stdin = strcmp(path, "-") == 0 || strcmp(path, "/dev/stdin") == 0;
     FILE *file = is_stdin ? stdin : fopen(path, "re");
@@ -36,8 +36,7 @@ static int read_text(const char *path, struct kmr_ctl_domain_input *input,
     if (file && !is_stdin) {
         fclose(file);
     }
-    return err ? kmr_ctl_error_set(ret_error, -EBADMSG, "%s: %s", input->source,
-                                   strerror(err))
+    return err ? kmr_ctl_fail(-EBADMSG, "%s: %s", input->source, strerror(err))
                : 0;
 }
 
@@ -103,8 +102,7 @@ static void order_boot(const xmlNode *first, xmlNode *later)
 }
 
 /* These options of virt-install make files that it deletes when it exits. */
-static int check_installer(const xmlNode *first, const xmlNode *later,
-                           char **ret_error)
+static kmr_err check_installer(const xmlNode *first, const xmlNode *later)
 {
     g_autofree char *temporary = kmr_xml_text(
         kmr_xml_find(first, MEDIUM "/@file[contains(., '/virtinst-')]"));
@@ -112,8 +110,8 @@ static int check_installer(const xmlNode *first, const xmlNode *later,
                       (first == later || !kmr_xml_find(later, "os/kernel"));
 
     return has_kernel || temporary
-               ? kmr_ctl_error_set(
-                     ret_error, -EBADMSG,
+               ? kmr_ctl_fail(
+                     -EBADMSG,
                      "this installation needs files that last only while "
                      "virt-install runs, as with --location, --cloud-init or "
                      "--unattended; use --cdrom, or install without "
@@ -121,11 +119,10 @@ static int check_installer(const xmlNode *first, const xmlNode *later,
                : 0;
 }
 
-static int merge(const xmlNode *first, struct kmr_ctl_domain_input *input,
-                 char **ret_error)
+static kmr_err merge(const xmlNode *first, struct kmr_ctl_domain_input *input)
 {
     xmlNode *later = root_of(input->dom);
-    int err = check_installer(first, later, ret_error);
+    int err = check_installer(first, later);
 
     if (!err) {
         insert_media(first, later);
@@ -144,18 +141,15 @@ static bool is_installer(const xmlNode *root)
                               "[os/boot[1]/@dev!='hd'][os/boot/@dev='hd']");
 }
 
-int kmr_ctl_domain_input_read(const char *path, bool boots,
-                              struct kmr_ctl_domain_input *input,
-                              char **ret_error)
+kmr_err kmr_ctl_domain_input_read(const char *path, bool boots,
+                                  struct kmr_ctl_domain_input *input)
 {
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *first = NULL;
     size_t len = 0;
-    int err = read_text(path, input, &len, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(read_text(path, input, &len));
     if (kmr_domxml_read_text(input->text, len, input->source, &input->dom,
                              &error) == 0) {
         /* The CIB stores a string, which UTF-16 is not. */
@@ -164,17 +158,17 @@ int kmr_ctl_domain_input_read(const char *path, bool boots,
             input->text = kmr_xml_dump(kmr_domxml_doc(input->dom), "UTF-8");
         }
         return boots && is_installer(root_of(input->dom))
-                   ? merge(root_of(input->dom), input, ret_error)
+                   ? merge(root_of(input->dom), input)
                    : 0;
     }
     if (len > KMR_DOMXML_TEXT_MAX || !split(input->text, &first, &input->dom)) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG, "%s", error.text);
+        return kmr_ctl_fail(-EBADMSG, "%s", error.text);
     }
-    err = strcmp(kmr_domxml_uuid(first), kmr_domxml_uuid(input->dom)) == 0
-              ? merge(root_of(first), input, ret_error)
-              : kmr_ctl_error_set(ret_error, -EBADMSG,
-                                  "%s has two domains; define one at a time",
-                                  input->source);
+    err =
+        strcmp(kmr_domxml_uuid(first), kmr_domxml_uuid(input->dom)) == 0
+            ? merge(root_of(first), input)
+            : kmr_ctl_fail(-EBADMSG, "%s has two domains; define one at a time",
+                           input->source);
     kmr_domxml_free(first);
     return err;
 }

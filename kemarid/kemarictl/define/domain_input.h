@@ -12,6 +12,7 @@
  */
 
 #include "hypervisor/domxml.h"
+#include "kemarictl/util/error.h"
 
 struct kmr_ctl_domain_input {
     const char *source; /* the file's name, for messages */
@@ -25,9 +26,8 @@ struct kmr_ctl_domain_input {
  * `boots`, the first of those two domains is also understood by itself. Follows
  * error.h, and needs a zeroed `input`.
  */
-int kmr_ctl_domain_input_read(const char *path, bool boots,
-                              struct kmr_ctl_domain_input *input,
-                              char **ret_error);
+kmr_err kmr_ctl_domain_input_read(const char *path, bool boots,
+                                  struct kmr_ctl_domain_input *input);
 
 /* Frees the members of `input`. */
 void kmr_ctl_domain_input_clear(struct kmr_ctl_domain_input *input);

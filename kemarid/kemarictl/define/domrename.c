@@ -90,60 +90,52 @@ static void rename_resource(xmlNode *config, xmlNode *primitive,
 }
 
 /* Gets the ID of the renamed primitive, to g_free(). */
-static int move_resource(const struct kmr_ctl_vm *vm, const char *to,
-                         char **ret_id, char **ret_error)
+static kmr_err move_resource(const struct kmr_ctl_vm *vm, const char *to,
+                             char **ret_id)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     xmlNode *primitive;
-    int err;
 
-    if ((err = kmr_ctl_vm_resource_choose_id(to, NULL, ret_id, ret_error)) ||
-        (err = kmr_ctl_cib_read(&cib, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_resource_choose_id(to, NULL, ret_id));
+    TRY(kmr_ctl_cib_read(&cib));
     primitive = kmr_xml_findf(cib.config, "resources//primitive[@id='%s']",
                               vm->resource.id);
     if (!primitive) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "the resource %s was deleted meanwhile",
-                                 vm->resource.id);
+        return kmr_ctl_fail(-ENOENT, "the resource %s was deleted meanwhile",
+                            vm->resource.id);
     }
     rename_resource(cib.config, primitive,
                     &(struct names){ vm->resource.id, *ret_id, vm->name, to });
-    return kmr_ctl_cib_commit(&cib, ret_error);
+    return kmr_ctl_cib_commit(&cib);
 }
 
 /* ---- The plan ---- */
 
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
     const char *name = op->args->operands[1];
     struct renaming *renaming = op->state;
 
     if (!kmr_vm_id_is_domain_name(name)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "libvirt does not allow the name %s", name);
+        return kmr_ctl_fail(-EINVAL, "libvirt does not allow the name %s",
+                            name);
     }
     renaming->to.name = renaming->id = kmr_vm_id(name);
     return strcmp(renaming->id, op->vm.name) != 0
                ? 0
-               : kmr_ctl_error_set(ret_error, -EINVAL,
-                                   "%s already has that name", op->vm.name);
+               : kmr_ctl_fail(-EINVAL, "%s already has that name", op->vm.name);
 }
 
 /* The parser spells out the UUID and the UEFI file that follow from a name. */
-static int build_definition(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err build_definition(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_definition *old = op->vm.definition;
     struct renaming *renaming = op->state;
     struct kmr_ctl_definition *new;
     struct kmr_domxml *dom;
     xmlNode *name;
-    int err = kmr_ctl_definition_validate(old, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_definition_validate(old));
     dom = kmr_ctl_definition_conflict_parse(old);
     name = kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "name");
     xmlNodeSetContent(name, NULL);
@@ -154,19 +146,18 @@ static int build_definition(struct kmr_ctl_operation *op, char **ret_error)
     new->storage = old->storage;
     new->origin = g_strdup(old->origin);
     kmr_domxml_free(dom);
-    return kmr_ctl_definition_validate(new, ret_error);
+    return kmr_ctl_definition_validate(new);
 }
 
 /* Each node has its own kemari.conf, which knows a VM only by its name. */
-static int check_settings(const struct kmr_ctl_vm *vm, const char *to,
-                          char **ret_error)
+static kmr_err check_settings(const struct kmr_ctl_vm *vm, const char *to)
 {
     KMR_INFO_EACH(member, vm->status->members) {
         const json_t *vms = json_object_get(member->survey, "configured");
 
         if (json_object_get(vms, vm->name) && !json_object_get(vms, to)) {
-            return kmr_ctl_error_set(
-                ret_error, -EBUSY,
+            return kmr_ctl_fail(
+                -EBUSY,
                 "%s would lose its settings; in kemari.conf on %s, give its "
                 "sections and its move_priority the new name, and run there: "
                 "systemctl reload kemarid",
@@ -176,47 +167,40 @@ static int check_settings(const struct kmr_ctl_vm *vm, const char *to,
     return 0;
 }
 
-static int check_names(struct kmr_ctl_vm *vm, const struct kmr_ctl_vm *to,
-                       char **ret_error)
+static kmr_err check_names(struct kmr_ctl_vm *vm, const struct kmr_ctl_vm *to)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *other = NULL;
-    int err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION));
     if (vm->has_site) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "%s has a second site; first see \"Removing "
-                                 "the second site\" in the manual",
-                                 vm->name);
+        return kmr_ctl_fail(-EBUSY,
+                            "%s has a second site; first see \"Removing "
+                            "the second site\" in the manual",
+                            vm->name);
     }
-    if ((err = check_settings(vm, to->name, ret_error))) {
-        return err;
-    }
+    TRY(check_settings(vm, to->name));
     /* The view does not show a damaged definition. */
     if (to->has_resource || to->has_site || to->unfinished.kind ||
-        kmr_ctl_definition_load(to->name, &other, NULL) != -ENOENT) {
-        return kmr_ctl_error_set(ret_error, -EEXIST,
-                                 "the cluster already has a VM named %s",
-                                 to->name);
+        QUIETLY(kmr_ctl_definition_load(to->name, &other)) != -ENOENT) {
+        return kmr_ctl_fail(-EEXIST, "the cluster already has a VM named %s",
+                            to->name);
     }
-    err = kmr_ctl_vm_resource_check_id(to->name, NULL, ret_error);
-    return err ? err : kmr_ctl_records_check_unused(to->name, ret_error);
+    TRY(kmr_ctl_vm_resource_check_id(to->name, NULL));
+    return kmr_ctl_records_check_unused(to->name);
 }
 
-static int load_target(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err load_target(struct kmr_ctl_operation *op)
 {
     struct renaming *renaming = op->state;
     int err = op->dry_run
                   ? 0
                   : kmr_ctl_lock_acquire(renaming->id, op->args->command->name,
-                                         NULL, &renaming->lock, ret_error);
+                                         NULL, &renaming->lock);
 
-    return err ? err : kmr_ctl_vm_load(&renaming->to, ret_error);
+    return err ? err : kmr_ctl_vm_load(&renaming->to);
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct renaming *renaming = op->state;
     struct kmr_ctl_vm *vm = &op->vm, *to = &renaming->to;
@@ -224,19 +208,16 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (op->resuming && strcmp(vm->unfinished.finish, op->record.finish) != 0) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
-    if ((err = load_target(op, ret_error))) {
-        return err;
-    }
+    TRY(load_target(op));
     begun =
         op->resuming && strcmp(to->unfinished.finish, op->record.finish) == 0;
     renaming->done = op->resuming && !begun && !vm->definition;
-    if (!renaming->done &&
-        ((err = kmr_ctl_vm_require_stopped(vm, ret_error)) ||
-         (err = kmr_ctl_records_check_nodes(ret_error)) ||
-         (!begun && (err = check_names(vm, to, ret_error))) ||
-         (vm->definition && (err = build_definition(op, ret_error))))) {
+    if (!renaming->done && ((err = kmr_ctl_vm_require_stopped(vm)) ||
+                            (err = kmr_ctl_records_check_nodes()) ||
+                            (!begun && (err = check_names(vm, to))) ||
+                            (vm->definition && (err = build_definition(op))))) {
         return err;
     }
     printf("Plan: %s gets the name %s. It keeps its UUID, its images with "
@@ -247,8 +228,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
 /* ---- The change ---- */
 
-static int rename_in_cib(struct kmr_ctl_operation *op, char **ret_resource,
-                         char **ret_error)
+static kmr_err rename_in_cib(struct kmr_ctl_operation *op, char **ret_resource)
 {
     const struct renaming *renaming = op->state;
     struct kmr_ctl_unfinished record = op->record;
@@ -256,22 +236,24 @@ static int rename_in_cib(struct kmr_ctl_operation *op, char **ret_resource,
     int err;
 
     g_strlcpy(record.vm, renaming->id, sizeof(record.vm));
-    if ((err = kmr_ctl_unfinished_record(&record, ret_error)) ||
-        (renaming->definition &&
-         (err = kmr_ctl_definition_set(renaming->definition, ret_error)))) {
-        return err;
+    TRY(kmr_ctl_unfinished_record(&record));
+    if (renaming->definition) {
+        TRY(kmr_ctl_definition_set(renaming->definition));
     }
     if (vm->has_resource) {
-        err = move_resource(vm, renaming->id, ret_resource, ret_error);
+        err = move_resource(vm, renaming->id, ret_resource);
     } else {
         *ret_resource = g_strdup(renaming->to.resource.id);
     }
     /* The file of a former VirtualDomain resource has the old name. */
-    err = err ? err : kmr_ctl_virtual_domain_forget(vm->name, ret_error);
-    return err ? err : kmr_ctl_definition_remove(vm->name, ret_error);
+    if (err) {
+        return err;
+    }
+    TRY(kmr_ctl_virtual_domain_forget(vm->name));
+    return kmr_ctl_definition_remove(vm->name);
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     const struct renaming *renaming = op->state;
     const char *vm = op->vm.name, *to = renaming->id;
@@ -283,10 +265,10 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
 
     op->unfinished = true;
     if (!renaming->done &&
-        ((err = rename_in_cib(op, &resource, ret_error)) ||
-         (err = kmr_ctl_records_rename(&op->vm, to, resource, ret_error)) ||
-         (err = kmr_ctl_cib_delete(ban, ret_error)) ||
-         (err = kmr_ctl_unfinished_forget(to, ret_error)))) {
+        ((err = rename_in_cib(op, &resource)) ||
+         (err = kmr_ctl_records_rename(&op->vm, to, resource)) ||
+         (err = kmr_ctl_cib_delete(ban)) ||
+         (err = kmr_ctl_unfinished_forget(to)))) {
         return err;
     }
     printf("%s is now %s.\nIts backups stay in DIRECTORY/%s. To continue them, "

@@ -36,12 +36,12 @@ bool kmr_ctl_edit_options_given(const struct kmr_ctl_args *args)
     return false;
 }
 
-static int refuse(const char *option, const char *obstacle, char **ret_error)
+static kmr_err refuse(const char *option, const char *obstacle)
 {
-    return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                             "the domain has %s, which %s does not adjust; run "
-                             "the command without options, to use an editor",
-                             obstacle, option);
+    return kmr_ctl_fail(-ENOTSUP,
+                        "the domain has %s, which %s does not adjust; run "
+                        "the command without options, to use an editor",
+                        obstacle, option);
 }
 
 static void set_number(xmlNode *node, const char *attribute, uint64_t number)
@@ -112,24 +112,24 @@ static const char *memory_obstacle(const xmlNode *root, uint64_t bytes)
     return NULL;
 }
 
-static int set_memory(xmlNode *root, const char *text, char **ret_error)
+static kmr_err set_memory(xmlNode *root, const char *text)
 {
     uint64_t bytes = kmr_ctl_size_parse(text), page = page_bytes(root);
     const char *obstacle = memory_obstacle(root, bytes);
 
     if (bytes == 0) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "--memory must be a whole number with M, G or "
-                                 "T, such as 1536M or 2G");
+        return kmr_ctl_fail(-EINVAL,
+                            "--memory must be a whole number with M, G or "
+                            "T, such as 1536M or 2G");
     }
     if (bytes % page != 0) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "--memory must be a multiple of the guest's "
-                                 "huge pages, %" G_GUINT64_FORMAT "M",
-                                 page >> 20);
+        return kmr_ctl_fail(-EINVAL,
+                            "--memory must be a multiple of the guest's "
+                            "huge pages, %" G_GUINT64_FORMAT "M",
+                            page >> 20);
     }
     if (obstacle) {
-        return refuse("--memory", obstacle, ret_error);
+        return refuse("--memory", obstacle);
     }
     set_size(kmr_xml_ensure_child(root, "memory"), NULL, bytes);
     /* Otherwise the balloon would take the new memory away again. */
@@ -181,23 +181,22 @@ static const char *vcpus_obstacle(const xmlNode *root)
     return NULL;
 }
 
-static int set_vcpus(xmlNode *root, const char *text, char **ret_error)
+static kmr_err set_vcpus(xmlNode *root, const char *text)
 {
     const char *obstacle = vcpus_obstacle(root);
     xmlNode *cell = kmr_xml_find(root, CELL);
     guint64 count;
 
     if (!g_ascii_string_to_unsigned(text, 10, 1, VCPUS_MAX, &count, NULL)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "--vcpus must be a number from 1 to %u",
-                                 VCPUS_MAX);
+        return kmr_ctl_fail(-EINVAL, "--vcpus must be a number from 1 to %u",
+                            VCPUS_MAX);
     }
     if (!obstacle && !fit_topology(kmr_xml_find(root, "cpu/topology"), count)) {
         obstacle =
             "a <topology> whose threads or dies do not divide that count";
     }
     if (obstacle) {
-        return refuse("--vcpus", obstacle, ret_error);
+        return refuse("--vcpus", obstacle);
     }
     set_number(kmr_xml_ensure_child(root, "vcpu"), NULL, count);
     kmr_xml_drop_all(root, "vcpu/@current");
@@ -209,8 +208,8 @@ static int set_vcpus(xmlNode *root, const char *text, char **ret_error)
     return 0;
 }
 
-int kmr_ctl_edit_options_apply(const struct kmr_ctl_args *args, const char *xml,
-                               char **ret_xml, char **ret_error)
+kmr_err kmr_ctl_edit_options_apply(const struct kmr_ctl_args *args,
+                                   const char *xml, char **ret_xml)
 {
     const char *memory = kmr_ctl_command_value(args, "--memory");
     const char *vcpus = kmr_ctl_command_value(args, "--vcpus");
@@ -220,18 +219,17 @@ int kmr_ctl_edit_options_apply(const struct kmr_ctl_args *args, const char *xml,
     int err;
 
     if (!root) {
-        return refuse("an option", "invalid XML", ret_error);
+        return refuse("an option", "invalid XML");
     }
-    err = memory ? set_memory(root, memory, ret_error) : 0;
+    err = memory ? set_memory(root, memory) : 0;
     if (!err && vcpus) {
-        err = set_vcpus(root, vcpus, ret_error);
+        err = set_vcpus(root, vcpus);
     }
     if (!err && action && !kmr_ctl_on_poweroff_set(root, action)) {
-        err = kmr_ctl_error_set(ret_error, -EINVAL,
-                                "--on-poweroff must be restart or destroy");
+        err = kmr_ctl_fail(-EINVAL, "--on-poweroff must be restart or destroy");
     }
     if (!err && !(*ret_xml = kmr_edit_serialize(doc))) {
-        err = kmr_ctl_error_set(ret_error, -ENOMEM, "out of memory");
+        err = kmr_ctl_fail(-ENOMEM, "out of memory");
     }
     return err;
 }

@@ -5,6 +5,7 @@
 /* The options with which `kemarictl edit` needs no editor. */
 
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/error.h"
 
 extern const struct kmr_ctl_option kmr_ctl_edit_options[];
 
@@ -16,7 +17,7 @@ bool kmr_ctl_edit_options_given(const struct kmr_ctl_args *args);
  * error.h: -EINVAL is an invalid value, and -ENOTSUP a domain whose size only
  * an editor can change.
  */
-int kmr_ctl_edit_options_apply(const struct kmr_ctl_args *args, const char *xml,
-                               char **ret_xml, char **ret_error);
+kmr_err kmr_ctl_edit_options_apply(const struct kmr_ctl_args *args,
+                                   const char *xml, char **ret_xml);
 
 #endif

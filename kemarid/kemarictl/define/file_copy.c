@@ -34,30 +34,26 @@ static const json_t *collect(json_t *copy, const char *role,
 }
 
 /* Runs a step of file_copy_node.h. */
-static int run_step(json_t *copy, const char *step, char **ret_error)
+static kmr_err run_step(json_t *copy, const char *step)
 {
     json_auto_t *results = NULL;
     g_autoptr(GString) errors = g_string_new(NULL);
     const json_t *sent, *received;
-    int err;
 
     json_object_set_new(copy, "step", json_string(step));
-    if ((err = kmr_ctl_nodes_run("copy", copy, &results, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_nodes_run("copy", copy, &results));
     sent = collect(copy, "from", results, errors);
     received = collect(copy, "to", results, errors);
     if (errors->len > 0) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s", errors->str + 1);
+        return kmr_ctl_fail(-EIO, "%s", errors->str + 1);
     }
     return !sent || json_equal(sent, received)
                ? 0
-               : kmr_ctl_error_set(
-                     ret_error, -EIO,
-                     "the checksums differ; check both hosts' storage");
+               : kmr_ctl_fail(
+                     -EIO, "the checksums differ; check both hosts' storage");
 }
 
-static int transfer(json_t *copy, char **ret_error)
+static kmr_err transfer(json_t *copy)
 {
     json_int_t bytes = kmr_ctl_json_int(copy, "bytes");
     g_autofree char *label =
@@ -72,30 +68,28 @@ static int transfer(json_t *copy, char **ret_error)
         json_object_update_new(copy, json_pack("{s:s, s:I, s:I}", "key", key,
                                                "offset", at, "length",
                                                MIN(bytes - at, CHUNK_BYTES)));
-        err = run_step(copy, "chunk", ret_error);
+        err = run_step(copy, "chunk");
         /* The file may have changed, or a standby may have taken the port. */
-        err = err ? err : run_step(copy, "offer", ret_error);
+        err = err ? err : run_step(copy, "offer");
     }
-    if (err || (err = run_step(copy, "commit", ret_error))) {
-        run_step(copy, "abort", NULL);
+    if (err || (err = run_step(copy, "commit"))) {
+        QUIETLY(run_step(copy, "abort"));
     }
     return err;
 }
 
-int kmr_ctl_file_copy(const char *path, const char *from, const char *to,
-                      bool apply, char **ret_error)
+kmr_err kmr_ctl_file_copy(const char *path, const char *from, const char *to,
+                          bool apply)
 {
     json_auto_t *copy =
         json_pack("{s:s, s:s, s:s}", "path", path, "from", from, "to", to);
     g_autofree char *size = NULL;
     int err;
 
-    if ((err = run_step(copy, "offer", ret_error)) ||
-        (err = apply ? transfer(copy, ret_error)
-                     : run_step(copy, "check", ret_error))) {
-        return kmr_ctl_error_prefix(ret_error, err,
-                                    "cannot copy %s from %s to %s:\n", path,
-                                    from, to);
+    if ((err = run_step(copy, "offer")) ||
+        (err = apply ? transfer(copy) : run_step(copy, "check"))) {
+        return kmr_ctl_error_prefix(err, "cannot copy %s from %s to %s:\n",
+                                    path, from, to);
     }
     size = g_format_size_full((guint64)kmr_ctl_json_int(copy, "bytes"),
                               G_FORMAT_SIZE_IEC_UNITS);

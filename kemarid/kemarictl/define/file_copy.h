@@ -6,13 +6,15 @@
 
 #include <stdbool.h>
 
+#include "kemarictl/util/error.h"
+
 /*
  * Copies `path` between two nodes over a replication link, and prints the
  * progress. The copy gets its name only when it is verified, and never replaces
  * a file. Without `apply`, this only checks and prints the plan. It blocks,
  * works on any node, and follows error.h.
  */
-int kmr_ctl_file_copy(const char *path, const char *from, const char *to,
-                      bool apply, char **ret_error);
+kmr_err kmr_ctl_file_copy(const char *path, const char *from, const char *to,
+                          bool apply);
 
 #endif

@@ -132,7 +132,7 @@ static int guard_start_main(const struct kmr_ctl_args *args)
      * lags behind a deletion.
      */
     if (!vm || (name && kmr_ctl_transfer_is_active(name)) ||
-        kmr_ctl_vm_resource_find(vm, &resource, NULL) == -ENOENT) {
+        QUIETLY(kmr_ctl_vm_resource_find(vm, &resource)) == -ENOENT) {
         return KMR_CTL_SUCCESS;
     }
     fprintf(stderr,

@@ -34,9 +34,8 @@ static long long demand_mib(const char *vm, uint32_t guest_mib)
     return (long long)guest_mib + kmr_config_engine_mib(&config, guest_mib);
 }
 
-int kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
-                              const struct kmr_ctl_definition *new,
-                              char **ret_error)
+kmr_err kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
+                                  const struct kmr_ctl_definition *new)
 {
     uint32_t guest_mib = normal_mib(new);
     long long need_mib = demand_mib(vm->name, guest_mib);
@@ -45,14 +44,11 @@ int kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
     g_autoptr(GString) small = g_string_new(NULL);
     json_auto_t *hosts = NULL;
     size_t fitting;
-    int err;
 
     if (guest_mib <= normal_mib(vm->definition)) {
         return 0;
     }
-    if ((err = kmr_ctl_nodes_hosts(vm->name, &hosts, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_nodes_hosts(vm->name, &hosts));
     fitting = json_object_size(hosts);
     KMR_INFO_EACH(member, vm->status->members) {
         long long mib = kmr_ctl_json_int(member->survey, "memory_mib");
@@ -71,10 +67,10 @@ int kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
     if (small->len == 0 || fitting >= (has_standby ? 2u : 1u)) {
         return 0;
     }
-    return kmr_ctl_error_set(ret_error, -ENOMEM,
-                             "%s would need %lld MiB on %s, with the buffers "
-                             "for its checkpoints, but %s; give it less memory",
-                             vm->name, need_mib,
-                             has_standby ? "each of two hosts" : "its host",
-                             small->str);
+    return kmr_ctl_fail(-ENOMEM,
+                        "%s would need %lld MiB on %s, with the buffers "
+                        "for its checkpoints, but %s; give it less memory",
+                        vm->name, need_mib,
+                        has_standby ? "each of two hosts" : "its host",
+                        small->str);
 }

@@ -2,6 +2,7 @@
 #ifndef KMR_KEMARICTL_DEFINE_HOST_MEMORY_H
 #define KMR_KEMARICTL_DEFINE_HOST_MEMORY_H
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/vm.h"
 
 /*
@@ -9,8 +10,7 @@
  * present one, and than its hosts. A host that has not reported its size counts
  * as large enough. It blocks, and follows error.h.
  */
-int kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
-                              const struct kmr_ctl_definition *new,
-                              char **ret_error);
+kmr_err kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
+                                  const struct kmr_ctl_definition *new);
 
 #endif

@@ -131,10 +131,10 @@ static void search_vm(struct search *search, const char *vm)
         return;
     }
     /* A node that cannot run a VM need not have its `config` file. */
-    if (kmr_ctl_definition_get(vm, &definition, &error) != 0) {
+    if (CATCH(&error, kmr_ctl_definition_get(vm, &definition)) != 0) {
         struct kmr_ctl_vm_resource resource = { 0 };
 
-        kmr_ctl_vm_resource_find(vm, &resource, NULL);
+        QUIETLY(kmr_ctl_vm_resource_find(vm, &resource));
         if (!resource.config[0] || access(resource.config, F_OK) == 0) {
             object(search, "cannot tell which images %s uses: %s", vm, error);
         }
@@ -152,11 +152,11 @@ static void search_cluster(struct search *search)
     g_auto(GStrv) vms = NULL;
 
     kmr_ctl_cib_share_queries();
-    if (kmr_ctl_definition_list(&vms, &error) != 0 ||
-        kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
-                          "//" KMR_CTL_CIB_VM
-                          "[*/nvpair[@name='config']/@value!='']",
-                          &doc, &error) != 0) {
+    if (CATCH(&error, kmr_ctl_definition_list(&vms)) != 0 ||
+        CATCH(&error, kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
+                                        "//" KMR_CTL_CIB_VM
+                                        "[*/nvpair[@name='config']/@value!='']",
+                                        &doc)) != 0) {
         object(search, "%s", error);
         return;
     }
@@ -183,11 +183,13 @@ static void search_domain(struct search *search, const char *uuid,
     g_autoptr(xmlDoc) doc = NULL;
     xmlNode *root;
 
-    if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", domain, option), NULL,
-                              VIRSH_TIMEOUT_MS, &xml, &error) != 0) {
+    if (CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV("dumpxml", domain, option),
+                                            NULL, VIRSH_TIMEOUT_MS, &xml)) !=
+        0) {
         /* A transient domain may have ended meanwhile. */
-        if (kmr_ctl_program_virsh_lists(KMR_ARGV("list", "--all", "--uuid"),
-                                        uuid, NULL) != 0) {
+        if (QUIETLY(
+                kmr_ctl_program_virsh_lists(KMR_ARGV("list", "--all", "--uuid"),
+                                            uuid)) != 0) {
             object(search, "%s", error);
         }
         return;
@@ -209,8 +211,9 @@ static void search_domains(struct search *search, const char *filter,
     g_autofree char *out = NULL, *error = NULL;
     g_auto(GStrv) uuids = NULL;
 
-    if (kmr_ctl_program_virsh(KMR_ARGV("list", "--uuid", filter), NULL,
-                              VIRSH_TIMEOUT_MS, &out, &error) != 0) {
+    if (CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV("list", "--uuid", filter),
+                                            NULL, VIRSH_TIMEOUT_MS, &out)) !=
+        0) {
         object(search, "%s", error);
         return;
     }

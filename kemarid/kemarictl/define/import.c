@@ -33,7 +33,7 @@ static xmlDoc *read_from_libvirt(const char *vm)
     g_autofree char *error = NULL;
     xmlDoc *doc = NULL;
 
-    if (kmr_ctl_local_domain_xml(vm, false, &doc, &error) != 0) {
+    if (CATCH(&error, kmr_ctl_local_domain_xml(vm, false, &doc)) != 0) {
         fprintf(stderr, "%s\n", error);
     }
     return doc;

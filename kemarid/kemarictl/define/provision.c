@@ -32,13 +32,13 @@ void kmr_ctl_provision_add_size(json_t *sizes, const char *target,
 
 /* Adds the sizes of the replicated disk `only`, or of all, to `sizes`. */
 static bool measure(const char *only, const struct kmr_domxml *dom,
-                    json_t *sizes, char ret_error[KMR_IMAGE_WHY_MAX])
+                    json_t *sizes, char ret_why[KMR_IMAGE_WHY_MAX])
 {
     json_auto_t *images = json_object();
     const char *name;
     json_t *image;
 
-    if (!kmr_ctl_replica_images_from_domain(dom, images, ret_error)) {
+    if (!kmr_ctl_replica_images_from_domain(dom, images, ret_why)) {
         return false;
     }
     json_object_foreach(images, name, image) {
@@ -55,22 +55,21 @@ static bool measure(const char *only, const struct kmr_domxml *dom,
             access(path, F_OK) != 0) {
             now = (struct kmr_image){ .virtual_bytes = KMR_DOMXML_TPM_BYTES };
         } else if (kmr_image_inspect(path, kmr_ctl_json_str(image, "format"), 0,
-                                     &now, ret_error) != 0) {
+                                     &now, ret_why) != 0) {
             return false;
         }
         kmr_ctl_provision_add_size(sizes, name, now.virtual_bytes,
                                    now.allocated_bytes);
-        if (kmr_ctl_provision_lvm_measure(path, json_object_get(sizes, name),
-                                          &error) != 0) {
-            g_strlcpy(ret_error, error, KMR_IMAGE_WHY_MAX);
+        if (CATCH(&error, kmr_ctl_provision_lvm_measure(
+                              path, json_object_get(sizes, name))) != 0) {
+            g_strlcpy(ret_why, error, KMR_IMAGE_WHY_MAX);
             return false;
         }
     }
     return true;
 }
 
-int kmr_ctl_provision_measure(const char *xml, char **ret_sizes,
-                              char **ret_error)
+kmr_err kmr_ctl_provision_measure(const char *xml, char **ret_sizes)
 {
     char error[KMR_IMAGE_WHY_MAX] = "the domain XML is invalid";
     json_auto_t *sizes = json_object();
@@ -80,36 +79,31 @@ int kmr_ctl_provision_measure(const char *xml, char **ret_sizes,
 
     kmr_domxml_free(dom);
     if (!ok) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s", error);
+        return kmr_ctl_fail(-EIO, "%s", error);
     }
     *ret_sizes = json_dumps(sizes, JSON_COMPACT);
     return 0;
 }
 
-int kmr_ctl_provision_ask_sizes(struct kmr_ctl_provision *provision,
-                                char **ret_error)
+kmr_err kmr_ctl_provision_ask_sizes(struct kmr_ctl_provision *provision)
 {
     json_auto_t *request = json_pack("{s:s}", "xml", provision->xml);
     g_autofree char *sizes = NULL;
-    int err = kmr_ctl_nodes_run_on(provision->source, "measure", request,
-                                   &sizes, ret_error);
+    int err =
+        kmr_ctl_nodes_run_on(provision->source, "measure", request, &sizes);
 
     provision->sizes = err ? NULL : json_loads(sizes, 0, NULL);
     return err;
 }
 
 /* Gets the request of provision_node.h. */
-static int build_request(const struct kmr_ctl_provision *provision,
-                         const struct kmr_domxml *dom, json_t **ret_request,
-                         char **ret_error)
+static kmr_err build_request(const struct kmr_ctl_provision *provision,
+                             const struct kmr_domxml *dom, json_t **ret_request)
 {
     json_auto_t *hosts = NULL, *sizes = json_object();
     char error[KMR_IMAGE_WHY_MAX];
-    int err = kmr_ctl_nodes_hosts(kmr_domxml_name(dom), &hosts, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_nodes_hosts(kmr_domxml_name(dom), &hosts));
     if (provision->grow_bytes != 0) {
         uint64_t room = provision->replicated
                             ? provision->grow_bytes - provision->old_bytes
@@ -121,8 +115,7 @@ static int build_request(const struct kmr_ctl_provision *provision,
         json_object_update(sizes, provision->sizes);
     } else if (provision->replicated &&
                !measure(provision->disk, dom, sizes, error)) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s: %s", provision->source,
-                                 error);
+        return kmr_ctl_fail(-EIO, "%s: %s", provision->source, error);
     }
     *ret_request =
         json_pack("{s:s, s:s, s:O, s:O, s:b, s:b, s:b, s:b, s:b, s:b}", "xml",
@@ -156,9 +149,8 @@ static void report(const char *node, const json_t *result, GString *errors)
 }
 
 /* virt-install deletes its CD image for cloud-init while QEMU has it open. */
-static int refuse_lost(const struct kmr_ctl_provision *provision,
-                       const struct kmr_domxml *dom, const char *path,
-                       char **ret_error)
+static kmr_err refuse_lost(const struct kmr_ctl_provision *provision,
+                           const struct kmr_domxml *dom, const char *path)
 {
     const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom)), *drive;
 
@@ -169,8 +161,8 @@ static int refuse_lost(const struct kmr_ctl_provision *provision,
             kmr_xml_text(kmr_xml_find(drive, "target/@dev"));
 
         if (kmr_xml_prop_is(kmr_xml_child(drive, "source"), "file", path)) {
-            return kmr_ctl_error_set(
-                ret_error, -ENOENT,
+            return kmr_ctl_fail(
+                -ENOENT,
                 "no online host has %s; put it on one, or empty the drive "
                 "with: %s %s %s --eject",
                 path, provision->disk ? "kemarictl cd" : "virsh change-media",
@@ -179,16 +171,15 @@ static int refuse_lost(const struct kmr_ctl_provision *provision,
                 target);
         }
     }
-    return kmr_ctl_error_set(
-        ret_error, -ENOENT,
-        "no online host has %s, which %s needs; put it on one", path,
-        kmr_domxml_name(dom));
+    return kmr_ctl_fail(-ENOENT,
+                        "no online host has %s, which %s needs; put it on one",
+                        path, kmr_domxml_name(dom));
 }
 
 /* `lacks` maps each online host to its missing files. */
-static int copy_file(const struct kmr_ctl_provision *provision,
-                     const struct kmr_domxml *dom, json_t *lacks,
-                     const char *path, char **ret_error)
+static kmr_err copy_file(const struct kmr_ctl_provision *provision,
+                         const struct kmr_domxml *dom, json_t *lacks,
+                         const char *path)
 {
     const char *node, *from = NULL;
     unsigned holders = 0;
@@ -202,26 +193,24 @@ static int copy_file(const struct kmr_ctl_provision *provision,
         }
     }
     if (!from) {
-        return refuse_lost(provision, dom, path, ret_error);
+        return refuse_lost(provision, dom, path);
     }
     /* Only the source's file is known to be the one that the guest reads. */
     if (!provision->apply && holders > 1 &&
         strcmp(from, provision->source) != 0) {
-        err = kmr_ctl_checksum_compare_file(kmr_domxml_name(dom), path,
-                                            ret_error);
+        err = kmr_ctl_checksum_compare_file(kmr_domxml_name(dom), path);
     }
     json_object_foreach(lacks, node, missing) {
         if (!err && json_object_get(missing, path)) {
-            err = kmr_ctl_file_copy(path, from, node, provision->apply,
-                                    ret_error);
+            err = kmr_ctl_file_copy(path, from, node, provision->apply);
         }
     }
     return err;
 }
 
-static int copy_files(const struct kmr_ctl_provision *provision,
-                      const struct kmr_domxml *dom, const json_t *hosts,
-                      json_t *results, char **ret_error)
+static kmr_err copy_files(const struct kmr_ctl_provision *provision,
+                          const struct kmr_domxml *dom, const json_t *hosts,
+                          json_t *results)
 {
     json_auto_t *lacks = json_object(), *paths = json_object();
     const char *node, *path;
@@ -237,13 +226,12 @@ static int copy_files(const struct kmr_ctl_provision *provision,
         }
     }
     json_object_foreach(paths, path, value) {
-        err = err ? err : copy_file(provision, dom, lacks, path, ret_error);
+        err = err ? err : copy_file(provision, dom, lacks, path);
     }
     return err;
 }
 
-int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
-                      char **ret_error)
+kmr_err kmr_ctl_provision(const struct kmr_ctl_provision *provision)
 {
     json_auto_t *request = NULL, *results = NULL;
     g_autoptr(GString) errors = g_string_new(NULL);
@@ -255,10 +243,10 @@ int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
                                    "the domain XML", &dom, &error);
 
     if (err) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error.text);
+        return kmr_ctl_fail(err, "%s", error.text);
     }
-    if (!(err = build_request(provision, dom, &request, ret_error)) &&
-        !(err = kmr_ctl_nodes_run("provision", request, &results, ret_error))) {
+    if (!(err = build_request(provision, dom, &request)) &&
+        !(err = kmr_ctl_nodes_run("provision", request, &results))) {
         json_object_foreach(json_object_get(request, "hosts"), node, unused) {
             const json_t *result = json_object_get(results, node);
 
@@ -270,12 +258,11 @@ int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
         }
     }
     if (errors->len > 0) {
-        err = kmr_ctl_error_set(ret_error, -EINVAL,
-                                "not every host is ready for %s:%s",
-                                kmr_domxml_name(dom), errors->str);
+        err = kmr_ctl_fail(-EINVAL, "not every host is ready for %s:%s",
+                           kmr_domxml_name(dom), errors->str);
     } else if (!err) {
         err = copy_files(provision, dom, json_object_get(request, "hosts"),
-                         results, ret_error);
+                         results);
     }
     kmr_domxml_free(dom);
     return err;

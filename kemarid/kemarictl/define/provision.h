@@ -13,6 +13,8 @@
 
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
+
 struct kmr_ctl_provision {
     const char *xml;    /* the domain as it will be */
     const char *source; /* the node that has the data */
@@ -36,19 +38,16 @@ struct kmr_ctl_provision {
  * first without `apply`, and for a new disk only on `source`. It may be
  * repeated. The error (error.h) has a line for each obstacle, with its node.
  */
-int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
-                      char **ret_error);
+kmr_err kmr_ctl_provision(const struct kmr_ctl_provision *provision);
 
 /* Sets the new `sizes` to those of the images on `source`, from any node. */
-int kmr_ctl_provision_ask_sizes(struct kmr_ctl_provision *provision,
-                                char **ret_error);
+kmr_err kmr_ctl_provision_ask_sizes(struct kmr_ctl_provision *provision);
 
 /* Adds a disk to `sizes`. Its data takes `room` bytes on a file system. */
 void kmr_ctl_provision_add_size(json_t *sizes, const char *target,
                                 uint64_t bytes, uint64_t room);
 
 /* Gets the `sizes` of this node's images of the domain `xml`, as JSON text. */
-int kmr_ctl_provision_measure(const char *xml, char **ret_sizes,
-                              char **ret_error);
+kmr_err kmr_ctl_provision_measure(const char *xml, char **ret_sizes);
 
 #endif

@@ -8,6 +8,8 @@
 
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
+
 struct kmr_ctl_provision_lvm {
     const char *path;
     const json_t *size; /* the disk's entry in `sizes` (provision_node.h) */
@@ -19,8 +21,7 @@ struct kmr_ctl_provision_lvm {
  * If `path` is a logical volume, adds its "group", "name" and "pool" to `size`,
  * and corrects the "room". Returns 0, or -errno and a message.
  */
-int kmr_ctl_provision_lvm_measure(const char *path, json_t *size,
-                                  char **ret_error);
+kmr_err kmr_ctl_provision_lvm_measure(const char *path, json_t *size);
 
 /*
  * Checks, creates or extends this node's volume. Returns 1 and an optional

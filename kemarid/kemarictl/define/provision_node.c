@@ -69,7 +69,7 @@ static bool libvirt_lists(struct task *task, const char *const *args,
                           const char *name)
 {
     g_autofree char *error = NULL;
-    int found = kmr_ctl_program_virsh_lists(args, name, &error);
+    int found = CATCH(&error, kmr_ctl_program_virsh_lists(args, name));
 
     if (found < 0) {
         add(task->errors, "%s", error);
@@ -222,7 +222,8 @@ static char *create_in(int directory, const struct image *image)
         return g_strdup(strerror(errno));
     }
     chain = chain_of(image, fd);
-    if (kmr_ctl_image_tool_create(chain, (uint64_t)image->bytes, &error) == 0 &&
+    if (CATCH(&error,
+              kmr_ctl_image_tool_create(chain, (uint64_t)image->bytes)) == 0 &&
         (fsync(fd) != 0 || linkat(directory, draft, directory, name, 0) != 0)) {
         error = g_strdup(strerror(errno));
     }

@@ -60,7 +60,7 @@ static char *test_listed(const char *const *args, const char *name,
                          const char *problem)
 {
     g_autofree char *error = NULL;
-    int found = kmr_ctl_program_virsh_lists(args, name, &error);
+    int found = CATCH(&error, kmr_ctl_program_virsh_lists(args, name));
 
     return found < 0 ? g_strconcat("cannot be checked: ", error, NULL)
                      : g_strdup(found ? NULL : problem);
@@ -73,8 +73,8 @@ static char *dump(const char *command, const char *option, const char *name,
     g_autofree char *word = g_strconcat(option, "=", name, NULL);
     g_autofree char *xml = NULL, *error = NULL;
 
-    if (kmr_ctl_program_virsh(KMR_ARGV(command, word), NULL, TIMEOUT_MS, &xml,
-                              &error) != 0) {
+    if (CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV(command, word), NULL,
+                                            TIMEOUT_MS, &xml)) != 0) {
         return g_strdup_printf("is not available (%s); define it with `virsh "
                                "%.*s-define`",
                                g_strdelimit(g_strchomp(error), "\n", ' '),
@@ -156,8 +156,8 @@ static char *test_usage(const xmlNode *reference, const char *usage)
     g_autofree char *out = NULL, *error = NULL;
 
     (void)reference;
-    if (kmr_ctl_program_virsh(KMR_ARGV("secret-list"), NULL, TIMEOUT_MS, &out,
-                              &error) != 0) {
+    if (CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV("secret-list"), NULL,
+                                            TIMEOUT_MS, &out)) != 0) {
         return g_strconcat("cannot be checked: ", error, NULL);
     }
     return g_regex_match_simple(row, out, 0, 0)
@@ -303,16 +303,14 @@ static bool has_new_references(const char *xml, const char *old_xml)
     return found;
 }
 
-int kmr_ctl_references_check(const struct kmr_ctl_definition *definition,
-                             const struct kmr_ctl_definition *old,
-                             char **ret_error)
+kmr_err kmr_ctl_references_check(const struct kmr_ctl_definition *definition,
+                                 const struct kmr_ctl_definition *old)
 {
     json_auto_t *hosts = NULL, *request = NULL, *results = NULL;
     g_autoptr(GString) errors = g_string_new(NULL);
     const char *node;
     json_t *unused, *line;
     size_t i;
-    int err;
 
     if (!has_new_references(definition->xml, old ? old->xml : "")) {
         return 0;
@@ -322,14 +320,10 @@ int kmr_ctl_references_check(const struct kmr_ctl_definition *definition,
              "release of Kemari on all nodes");
         return 0;
     }
-    if ((err = kmr_ctl_nodes_hosts(definition->vm, &hosts, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_nodes_hosts(definition->vm, &hosts));
     request = json_pack("{s:s, s:s*, s:O}", "xml", definition->xml, "old",
                         old ? old->xml : NULL, "hosts", hosts);
-    if ((err = kmr_ctl_nodes_run("references", request, &results, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_nodes_run("references", request, &results));
     json_object_foreach(hosts, node, unused) {
         if (!json_object_get(results, node)) {
             printf("warning: %s is offline, and is not checked\n", node);
@@ -341,7 +335,6 @@ int kmr_ctl_references_check(const struct kmr_ctl_definition *definition,
     }
     return errors->len == 0
                ? 0
-               : kmr_ctl_error_set(ret_error, -EINVAL,
-                                   "not every host is ready for %s:%s",
-                                   definition->vm, errors->str);
+               : kmr_ctl_fail(-EINVAL, "not every host is ready for %s:%s",
+                              definition->vm, errors->str);
 }

@@ -12,6 +12,7 @@
 #include <jansson.h>
 #include <libxml/tree.h>
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/definition.h"
 
 /*
@@ -28,8 +29,7 @@ json_t *kmr_ctl_references_node(const char *node, const json_t *request);
  * Fails if an online host lacks what `definition` refers to, and the optional
  * `old` one does not. Prints a warning for an offline host. Follows error.h.
  */
-int kmr_ctl_references_check(const struct kmr_ctl_definition *definition,
-                             const struct kmr_ctl_definition *old,
-                             char **ret_error);
+kmr_err kmr_ctl_references_check(const struct kmr_ctl_definition *definition,
+                                 const struct kmr_ctl_definition *old);
 
 #endif

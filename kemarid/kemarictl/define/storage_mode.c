@@ -27,9 +27,9 @@ bool kmr_ctl_storage_mode_find_path(const xmlNode *disk,
     g_autofree char *path = NULL;
 
     if (pool && name &&
-        kmr_ctl_program_virsh(KMR_ARGV("vol-path", "--pool", pool, "--vol",
-                                       name),
-                              NULL, VIRSH_TIMEOUT_MS, &path, NULL) == 0) {
+        QUIETLY(kmr_ctl_program_virsh(KMR_ARGV("vol-path", "--pool", pool,
+                                               "--vol", name),
+                                      NULL, VIRSH_TIMEOUT_MS, &path)) == 0) {
         g_strlcpy(ret_path, g_strchomp(path), PATH_MAX);
         return ret_path[0] == '/';
     }

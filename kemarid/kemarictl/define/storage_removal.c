@@ -117,10 +117,10 @@ static bool add_volume(struct survey *survey, const char *path)
     char *error = NULL;
 
     if (!survey->replicated || !g_str_has_prefix(path, "/dev/") ||
-        kmr_ctl_lvm_find(path, &volume, NULL) != 0) {
+        QUIETLY(kmr_ctl_lvm_find(path, &volume)) != 0) {
         return false;
     }
-    if (kmr_ctl_lvm_check_snapshots(&volume, &error) != 0) {
+    if (CATCH(&error, kmr_ctl_lvm_check_snapshots(&volume)) != 0) {
         note(survey->errors, error);
     }
     json_object_set_new(survey->files, path, json_true());
@@ -208,7 +208,7 @@ static void survey_vm(struct survey *survey, const char *vm)
     struct kmr_domxml *dom;
     char *error = NULL;
 
-    if (kmr_ctl_definition_get(vm, &definition, &error) != 0 ||
+    if (CATCH(&error, kmr_ctl_definition_get(vm, &definition)) != 0 ||
         !(dom = kmr_ctl_definition_conflict_parse(definition))) {
         note(survey->errors, error ? error : g_strdup("the XML is invalid"));
         return;
@@ -227,16 +227,16 @@ static void survey_vm(struct survey *survey, const char *vm)
 
 /* ---- The deletion ---- */
 
-static int delete_volume(const char *path, char **ret_error)
+static kmr_err delete_volume(const char *path)
 {
     if (exists(path)) {
         kmr_ctl_lvm_clear_blank(kmr_ctl_replica_images_stamp(path));
     }
-    return kmr_ctl_lvm_remove(path, ret_error);
+    return kmr_ctl_lvm_remove(path);
 }
 
 /* On shared storage, another node may have been faster. */
-static int delete_file(const char *path, char **ret_error)
+static kmr_err delete_file(const char *path)
 {
     g_autofree char *parent = g_path_get_dirname(path);
     g_autofree char *name = g_path_get_basename(path);
@@ -256,11 +256,11 @@ static int delete_file(const char *path, char **ret_error)
 
         return kmr_ctl_program_run(KMR_ARGV("rm", "-rf", "--one-file-system",
                                             opened),
-                                   NULL, REMOVE_TIMEOUT_MS, NULL, ret_error);
+                                   NULL, REMOVE_TIMEOUT_MS, NULL);
     }
     return !err || err == -ENOENT || err == -ESTALE
                ? 0
-               : kmr_ctl_error_file("delete", path, err, ret_error);
+               : kmr_ctl_error_file("delete", path, err);
 }
 
 static void delete_all(json_t *files, json_t *errors)
@@ -271,8 +271,9 @@ static void delete_all(json_t *files, json_t *errors)
     json_object_foreach(files, path, unused) {
         char *error = NULL;
 
-        if ((g_str_has_prefix(path, "/dev/") ? delete_volume(path, &error)
-                                             : delete_file(path, &error))) {
+        if ((g_str_has_prefix(path, "/dev/")
+                 ? CATCH(&error, delete_volume(path))
+                 : CATCH(&error, delete_file(path)))) {
             note(errors, error);
         }
     }

@@ -27,12 +27,12 @@ struct removal {
 /* ---- The storage ---- */
 
 /* Runs the task on all nodes, and fails with the obstacles that they name. */
-static int ask_nodes(json_t *request, const char *failure, json_t **ret_results,
-                     char **ret_error)
+static kmr_err ask_nodes(json_t *request, const char *failure,
+                         json_t **ret_results)
 {
     g_autoptr(GString) errors = g_string_new(NULL);
     json_auto_t *results = NULL;
-    int err = kmr_ctl_nodes_run("storage", request, &results, ret_error);
+    int err = kmr_ctl_nodes_run("storage", request, &results);
     const char *node, *line;
     json_t *result, *unused;
 
@@ -42,8 +42,7 @@ static int ask_nodes(json_t *request, const char *failure, json_t **ret_results,
         }
     }
     if (errors->len > 0) {
-        return kmr_ctl_error_set(ret_error, -EBUSY, "%s:%s", failure,
-                                 errors->str);
+        return kmr_ctl_fail(-EBUSY, "%s:%s", failure, errors->str);
     }
     if (ret_results) {
         *ret_results = json_incref(results);
@@ -51,30 +50,25 @@ static int ask_nodes(json_t *request, const char *failure, json_t **ret_results,
     return err;
 }
 
-static int survey_storage(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err survey_storage(struct kmr_ctl_operation *op)
 {
     struct removal *removal = op->state;
     json_auto_t *hosts = NULL, *request = NULL;
-    int err;
 
     if (removal->obstacle) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "the images of %s cannot be deleted, because "
-                                 "%s",
-                                 op->vm.name, removal->obstacle);
+        return kmr_ctl_fail(-EBUSY,
+                            "the images of %s cannot be deleted, because "
+                            "%s",
+                            op->vm.name, removal->obstacle);
     }
     /* An interrupted command has deleted the images before the definition. */
     if (op->resuming && !op->vm.definition) {
         return 0;
     }
-    if ((err = kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_DEFINITION,
-                                  ret_error)) ||
-        (err = kmr_ctl_nodes_hosts(op->vm.name, &hosts, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_DEFINITION));
+    TRY(kmr_ctl_nodes_hosts(op->vm.name, &hosts));
     request = json_pack("{s:s, s:O}", "vm", op->vm.name, "hosts", hosts);
-    return ask_nodes(request, "nothing was removed", &removal->surveys,
-                     ret_error);
+    return ask_nodes(request, "nothing was removed", &removal->surveys);
 }
 
 static void preview_storage(struct kmr_ctl_operation *op)
@@ -101,43 +95,42 @@ static void preview_storage(struct kmr_ctl_operation *op)
     puts("Its backups, base images and other read-only files are kept.");
 }
 
-static int delete_storage(const struct removal *removal, char **ret_error)
+static kmr_err delete_storage(const struct removal *removal)
 {
     json_auto_t *request = json_pack("{s:O?}", "surveys", removal->surveys);
 
-    return removal->surveys ? ask_nodes(request, "not all images were deleted",
-                                        NULL, ret_error)
-                            : 0;
+    return removal->surveys
+               ? ask_nodes(request, "not all images were deleted", NULL)
+               : 0;
 }
 
 /* ---- The plan ---- */
 
-static int check_stopped(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err check_stopped(struct kmr_ctl_vm *vm)
 {
     if (vm->has_resource && vm->has_site) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "%s has a second site; first see \"Removing "
-                                 "the second site\" in the manual",
-                                 vm->name);
+        return kmr_ctl_fail(-EBUSY,
+                            "%s has a second site; first see \"Removing "
+                            "the second site\" in the manual",
+                            vm->name);
     }
     /* The definition keeps other VMs from the guest's disks. */
     if (!vm->has_resource && vm->primary[0]) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY, "%s still runs on %s; see: kemarictl status %s",
-            vm->name, vm->primary, vm->name);
+        return kmr_ctl_fail(-EBUSY,
+                            "%s still runs on %s; see: kemarictl status %s",
+                            vm->name, vm->primary, vm->name);
     }
-    return vm->has_resource ? kmr_ctl_vm_require_stopped(vm, ret_error) : 0;
+    return vm->has_resource ? kmr_ctl_vm_require_stopped(vm) : 0;
 }
 
-static int print_constraints(const struct kmr_ctl_vm_resource *resource,
-                             char **ret_error)
+static kmr_err print_constraints(const struct kmr_ctl_vm_resource *resource)
 {
     g_autofree char *path = g_strdup_printf(
         "/cib/configuration/constraints/*[(@rsc|@with-rsc|@first|@then)"
         "[.='%s' or .='%s']]",
         resource->id, resource->clone);
     g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_cib_query(path, &doc, ret_error);
+    int err = kmr_ctl_cib_query(path, &doc);
 
     printf("  the resource %s is removed\n",
            resource->clone[0] ? resource->clone : resource->id);
@@ -159,19 +152,19 @@ static void print_kept_replicas(const struct kmr_ctl_vm *vm)
     }
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *stored = NULL;
     bool storage = kmr_ctl_command_flag(op->args, REMOVE_STORAGE);
     struct removal *removal = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
-    bool defined = kmr_ctl_definition_load(vm->name, &stored, NULL) != -ENOENT;
+    bool defined =
+        QUIETLY(kmr_ctl_definition_load(vm->name, &stored)) != -ENOENT;
     int err;
 
     if (!defined && !vm->has_resource && !vm->pair->present && !op->resuming &&
         !kmr_ctl_records_has_history(vm->name)) {
-        return kmr_ctl_error_set(ret_error, -ENOENT, "%s is not defined",
-                                 vm->name);
+        return kmr_ctl_fail(-ENOENT, "%s is not defined", vm->name);
     }
     removal->only_definition = defined && vm->resource.config[0] && !storage;
     if (removal->only_definition) {
@@ -184,15 +177,14 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         removal->obstacle = g_strdup("it has the record of a second site, "
                                      "which applies to a new definition");
     } else {
-        kmr_ctl_records_check_nodes(&removal->obstacle);
+        CATCH(&removal->obstacle, kmr_ctl_records_check_nodes());
     }
-    if ((err = check_stopped(vm, ret_error)) ||
-        (storage && (err = survey_storage(op, ret_error)))) {
-        return err;
+    TRY(check_stopped(vm));
+    if (storage) {
+        TRY(survey_storage(op));
     }
     printf("Plan: %s is removed from the cluster.\n", vm->name);
-    if (vm->has_resource &&
-        (err = print_constraints(&vm->resource, ret_error))) {
+    if (vm->has_resource && (err = print_constraints(&vm->resource))) {
         return err;
     }
     if (removal->obstacle) {
@@ -209,45 +201,41 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 /* ---- The removal ---- */
 
 /* The storage would refuse the lower generations of a new ownership record. */
-static int release_disks(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err release_disks(const struct kmr_ctl_vm *vm)
 {
     return vm->definition && vm->generation > 0 &&
                    vm->definition->storage == KMR_CTL_STORAGE_RESERVED
-               ? kmr_ctl_reservation_run("release", vm->definition->xml,
-                                         ret_error)
+               ? kmr_ctl_reservation_run("release", vm->definition->xml)
                : 0;
 }
 
-static int remove_vm(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err remove_vm(struct kmr_ctl_operation *op)
 {
     struct removal *removal = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
-    if ((err = delete_storage(removal, ret_error)) ||
-        (err = kmr_ctl_vm_resource_delete(vm->name, ret_error))) {
-        return err;
-    }
-    if (removal->obstacle || release_disks(vm, &removal->obstacle) != 0) {
+    TRY(delete_storage(removal));
+    TRY(kmr_ctl_vm_resource_delete(vm->name));
+    if (removal->obstacle ||
+        CATCH(&removal->obstacle, release_disks(vm)) != 0) {
         return 0;
     }
     /* Until it forgets the VM, kemarid replaces a missing TPM state image. */
-    err = kmr_ctl_records_forget(vm, ret_error);
-    return err ? err : delete_storage(removal, ret_error);
+    TRY(kmr_ctl_records_forget(vm));
+    return delete_storage(removal);
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     const struct removal *removal = op->state;
     const char *vm = op->vm.name;
-    int err;
 
     op->unfinished = true;
-    if ((!removal->only_definition && (err = remove_vm(op, ret_error))) ||
-        (err = kmr_ctl_virtual_domain_forget(vm, ret_error)) ||
-        (err = kmr_ctl_definition_remove(vm, ret_error))) {
-        return err;
+    if (!removal->only_definition) {
+        TRY(remove_vm(op));
     }
+    TRY(kmr_ctl_virtual_domain_forget(vm));
+    TRY(kmr_ctl_definition_remove(vm));
     printf("%s is no longer defined. %s\n", vm,
            kmr_ctl_command_flag(op->args, REMOVE_STORAGE)
                ? "Its images are deleted."

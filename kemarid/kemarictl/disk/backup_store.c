@@ -12,12 +12,12 @@
 
 #include <gnutls/crypto.h>
 
-#include "common/format.h"
 #include "common/loop.h"
 #include "kemarictl/util/cleanup.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/format.h"
 #include "kemarictl/util/progress.h"
 #include "kemarictl/util/root_dir.h"
 #include "storage/filepoll.h"
@@ -145,7 +145,7 @@ char *kmr_ctl_backup_store_label(const char *store, const char *name)
 {
     g_autofree char *path = g_build_filename(store, name, NULL);
     g_autofree char *text =
-        kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_LABEL, NULL);
+        QUIETLY(kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_LABEL));
     const char *line = text;
 
     if (!text) {
@@ -167,49 +167,46 @@ char *kmr_ctl_backup_store_newest(const char *store)
 time_t kmr_ctl_backup_store_time(const char *store, const char *name)
 {
     g_autofree char *path = g_build_filename(store, name, NULL);
-    g_autofree char *text = kmr_ctl_root_dir_read(path, BEGAN, NULL);
+    g_autofree char *text = QUIETLY(kmr_ctl_root_dir_read(path, BEGAN));
 
     return text ? (time_t)MIN(g_ascii_strtoull(text, NULL, 10), G_MAXUINT32)
                 : 0;
 }
 
 /* The checksums reveal a file FORMAT that is lost or unreadable. */
-static int check_format(const char *path, char **ret_error)
+static kmr_err check_format(const char *path)
 {
     g_autofree char *what = g_strconcat("the backup ", path, NULL);
-    g_autofree char *version = kmr_ctl_root_dir_read(path, FORMAT, NULL);
+    g_autofree char *version = QUIETLY(kmr_ctl_root_dir_read(path, FORMAT));
 
-    return kmr_format_check(what, version ? g_strchomp(version) : NULL,
-                            FORMAT_VERSION, ret_error);
+    return kmr_ctl_format_check(what, version ? g_strchomp(version) : NULL,
+                                FORMAT_VERSION);
 }
 
 /* A backup of an unknown format may depend on any other one in its store. */
-static int check_all_formats(const char *store, GStrv names, char **ret_error)
+static kmr_err check_all_formats(const char *store, GStrv names)
 {
     int err = 0;
 
     for (char **name = names; *name && !err; name++) {
         g_autofree char *path = g_build_filename(store, *name, NULL);
 
-        err = check_format(path, ret_error);
+        err = check_format(path);
     }
     return err;
 }
 
-int kmr_ctl_backup_store_domain(const char *path, struct kmr_domxml **ret_dom,
-                                char **ret_error)
+kmr_err kmr_ctl_backup_store_domain(const char *path,
+                                    struct kmr_domxml **ret_dom)
 {
     g_autofree char *xml = NULL;
     struct kmr_domxml_error error;
-    int err = check_format(path, ret_error);
 
-    if (err) {
-        return err;
-    }
-    xml = kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_DOMAIN, ret_error);
+    TRY(check_format(path));
+    xml = kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_DOMAIN);
     if (xml &&
         kmr_domxml_read_text(xml, strlen(xml), path, ret_dom, &error) != 0) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG, "%s", error.text);
+        return kmr_ctl_fail(-EBADMSG, "%s", error.text);
     }
     return xml ? 0 : -EBADMSG;
 }
@@ -241,7 +238,7 @@ bool kmr_ctl_backup_store_is_foreign(const char *store,
         return false;
     }
     path = g_build_filename(store, names[g_strv_length(names) - 1], NULL);
-    foreign = kmr_ctl_backup_store_domain(path, &saved, NULL) == 0 &&
+    foreign = QUIETLY(kmr_ctl_backup_store_domain(path, &saved)) == 0 &&
               strcmp(kmr_domxml_uuid(saved), kmr_domxml_uuid(dom)) != 0;
     kmr_domxml_free(saved);
     return foreign;
@@ -250,8 +247,7 @@ bool kmr_ctl_backup_store_is_foreign(const char *store,
 /* ---- Checksums ---- */
 
 /* Appends the line that sha256sum(1) would print for `name` in `directory`. */
-static int add_sum(GString *sums, const char *directory, const char *name,
-                   char **ret_error)
+static kmr_err add_sum(GString *sums, const char *directory, const char *name)
 {
     static guchar buffer[1 << 20];
     g_autofree char *path = g_canonicalize_filename(name, directory);
@@ -259,7 +255,7 @@ static int add_sum(GString *sums, const char *directory, const char *name,
     guchar digest[DIGEST_LENGTH / 2];
     gnutls_hash_hd_t hash;
     g_autofree char *label = g_strconcat("checksumming ", path, NULL);
-    int fd = kmr_ctl_root_dir_open(above, basename(path), ret_error), err;
+    int fd = kmr_ctl_root_dir_open(above, basename(path)), err;
     uint64_t done = 0;
     struct stat status;
     ssize_t bytes;
@@ -270,7 +266,7 @@ static int add_sum(GString *sums, const char *directory, const char *name,
     /* GLib's SHA-256 does not use the CPU's instructions for it. */
     if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
         close(fd);
-        return kmr_ctl_error_file("checksum", path, -ENOTSUP, ret_error);
+        return kmr_ctl_error_file("checksum", path, -ENOTSUP);
     }
     while ((bytes = read(fd, buffer, sizeof(buffer))) > 0) {
         gnutls_hash(hash, buffer, (size_t)bytes);
@@ -279,7 +275,7 @@ static int add_sum(GString *sums, const char *directory, const char *name,
             kmr_ctl_progress_bytes(label, done, (uint64_t)status.st_size);
         }
     }
-    err = bytes < 0 ? kmr_ctl_error_file("read", path, -errno, ret_error) : 0;
+    err = bytes < 0 ? kmr_ctl_error_file("read", path, -errno) : 0;
     close(fd);
     gnutls_hash_deinit(hash, digest);
     for (size_t i = 0; i < sizeof(digest); i++) {
@@ -293,8 +289,7 @@ static int add_sum(GString *sums, const char *directory, const char *name,
  * Gets the lines of the backup's checksums, and its parent's path or NULL. The
  * parent's line comes first and the domain's last, which reveals a truncation.
  */
-static int read_sums(const char *path, GStrv *ret_lines, char **ret_parent,
-                     char **ret_error)
+static kmr_err read_sums(const char *path, GStrv *ret_lines, char **ret_parent)
 {
     bool full = kmr_ctl_backup_store_is_full(path);
     g_autofree char *pattern =
@@ -304,12 +299,9 @@ static int read_sums(const char *path, GStrv *ret_lines, char **ret_parent,
                     NULL);
     g_autofree char *text = NULL, *link = NULL, *parent = NULL;
     g_auto(GStrv) lines = NULL;
-    int err = check_format(path, ret_error);
 
-    if (err) {
-        return err;
-    }
-    if (!(text = kmr_ctl_root_dir_read(path, SUMS, ret_error))) {
+    TRY(check_format(path));
+    if (!(text = kmr_ctl_root_dir_read(path, SUMS))) {
         return -EBADMSG;
     }
     if (matches(pattern, text)) {
@@ -319,8 +311,7 @@ static int read_sums(const char *path, GStrv *ret_lines, char **ret_parent,
     }
     /* A parent is older, so a chain has no cycle. */
     if (!lines || (parent && strcmp(basename(parent), basename(path)) >= 0)) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG, "%s/" SUMS " is damaged",
-                                 path);
+        return kmr_ctl_fail(-EBADMSG, "%s/" SUMS " is damaged", path);
     }
     *ret_lines = g_steal_pointer(&lines);
     *ret_parent = g_steal_pointer(&parent);
@@ -333,52 +324,46 @@ char *kmr_ctl_backup_store_parent(const char *store, const char *name)
     g_autofree char *parent = NULL;
     g_auto(GStrv) lines = NULL;
 
-    read_sums(path, &lines, &parent, NULL);
+    QUIETLY(read_sums(path, &lines, &parent));
     return parent ? g_path_get_basename(parent) : NULL;
 }
 
-static int verify_chain(const char *directory, char **ret_error)
+static kmr_err verify_chain(const char *directory)
 {
     g_autofree char *parent = NULL;
     g_auto(GStrv) lines = NULL;
-    int err;
 
     printf("checking %s\n", directory);
-    if ((err = read_sums(directory, &lines, &parent, ret_error))) {
-        return err;
-    }
+    TRY(read_sums(directory, &lines, &parent));
     for (char **line = lines; *line; line++) {
         const char *file = *line + DIGEST_LENGTH + strlen("  ");
         g_autoptr(GString) sum = g_string_new("");
 
-        if ((err = add_sum(sum, directory, file, ret_error))) {
-            return err;
-        }
+        TRY(add_sum(sum, directory, file));
         if (!g_str_has_prefix(sum->str, *line)) {
-            return kmr_ctl_error_set(
-                ret_error, -EBADMSG,
-                "%s/%s is damaged: its checksum has changed", directory, file);
+            return kmr_ctl_fail(-EBADMSG,
+                                "%s/%s is damaged: its checksum has changed",
+                                directory, file);
         }
     }
-    return parent ? verify_chain(parent, ret_error) : 0;
+    return parent ? verify_chain(parent) : 0;
 }
 
-int kmr_ctl_backup_store_verify(const char *store, const char *name,
-                                char **ret_error)
+kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name)
 {
     g_autofree char *path = g_build_filename(store, name, NULL);
 
-    return verify_chain(path, ret_error);
+    return verify_chain(path);
 }
 
 /* The header tells only whether there is a backing image, and not which one. */
-int kmr_ctl_backup_store_chain(const char *path, const char *target,
-                               struct kmr_ctl_chain **ret_chain,
-                               uint64_t *ret_bytes, char **ret_error)
+kmr_err kmr_ctl_backup_store_chain(const char *path, const char *target,
+                                   struct kmr_ctl_chain **ret_chain,
+                                   uint64_t *ret_bytes)
 {
     g_autofree char *file =
         g_strdup_printf("%s/%s" KMR_CTL_BACKUP_IMAGE_SUFFIX, path, target);
-    int fd = kmr_ctl_root_dir_open(path, basename(file), ret_error), err;
+    int fd = kmr_ctl_root_dir_open(path, basename(file)), err;
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain =
         kmr_ctl_chain_new(fd, file, "qcow2");
     g_autofree char *parent = NULL;
@@ -386,21 +371,18 @@ int kmr_ctl_backup_store_chain(const char *path, const char *target,
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image image;
 
-    if ((err = MIN(fd, 0)) ||
-        (err = read_sums(path, &lines, &parent, ret_error))) {
-        return err;
-    }
+    TRY(MIN(fd, 0));
+    TRY(read_sums(path, &lines, &parent));
     if ((err = kmr_image_inspect(file, "qcow2", 0, &image, why))) {
-        return kmr_ctl_error_set(ret_error, err, "%s", why);
+        return kmr_ctl_fail(err, "%s", why);
     }
     if (image.has_backing && !parent) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG,
-                                 "%s is damaged: it names a backing image",
-                                 file);
+        return kmr_ctl_fail(-EBADMSG, "%s is damaged: it names a backing image",
+                            file);
     }
     if (image.has_backing &&
         (err = kmr_ctl_backup_store_chain(parent, target, &chain->backing,
-                                          ret_bytes, ret_error))) {
+                                          ret_bytes))) {
         return err;
     }
     *ret_chain = g_steal_pointer(&chain);
@@ -424,8 +406,7 @@ void kmr_ctl_backup_store_clean(const char *store)
     remove_matching(store, TIME_PATTERN ".*\\" PARTIAL "$");
 }
 
-int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
-                               char **ret_error)
+kmr_err kmr_ctl_backup_store_begin(const char *store, char **ret_path)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
     g_autofree char *path = NULL;
@@ -434,7 +415,6 @@ int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
     g_autofree char *began = g_strdup_printf("%lld\n", (long long)now);
     struct tm tm = { 0 };
     char name[32];
-    int err;
 
     /* The names must stay in order, even if the nodes' clocks differ. */
     if (count > 0 && strptime(names[count - 1], TIME_FORMAT, &tm)) {
@@ -443,23 +423,17 @@ int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
     strftime(name, sizeof(name), TIME_FORMAT, gmtime_r(&now, &tm));
     /* A partitioned node may still write to its own incomplete backup. */
     path = g_strdup_printf("%s/%s-%08x" PARTIAL, store, name, g_random_int());
-    if ((err = check_all_formats(store, names, ret_error))) {
-        return err;
-    }
+    TRY(check_all_formats(store, names));
     kmr_ctl_backup_store_clean(store);
-    if ((err = kmr_ctl_root_dir_make(store, ret_error)) ||
-        (err = kmr_ctl_root_dir_make(path, ret_error)) ||
-        (err = kmr_ctl_root_dir_write(path, FORMAT,
-                                      G_STRINGIFY(FORMAT_VERSION) "\n",
-                                      ret_error)) ||
-        (err = kmr_ctl_root_dir_write(path, BEGAN, began, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_root_dir_make(store));
+    TRY(kmr_ctl_root_dir_make(path));
+    TRY(kmr_ctl_root_dir_write(path, FORMAT, G_STRINGIFY(FORMAT_VERSION) "\n"));
+    TRY(kmr_ctl_root_dir_write(path, BEGAN, began));
     *ret_path = g_steal_pointer(&path);
     return 0;
 }
 
-static int write_sums(const char *path, const char *parent, char **ret_error)
+static kmr_err write_sums(const char *path, const char *parent)
 {
     g_auto(GStrv) files = list_matching(path, "(?!" KMR_CTL_BACKUP_DOMAIN "$)");
     g_autoptr(GString) sums = g_string_new("");
@@ -468,36 +442,33 @@ static int write_sums(const char *path, const char *parent, char **ret_error)
     if (parent) {
         g_autofree char *link = g_build_filename("..", parent, SUMS, NULL);
 
-        err = add_sum(sums, path, link, ret_error);
+        err = add_sum(sums, path, link);
     }
     for (char **file = files; *file && !err; file++) {
-        KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(path, *file, ret_error);
+        KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(path, *file);
 
-        err = fd < 0 ? fd
-              : fsync(fd) != 0
-                  ? kmr_ctl_error_file("flush", path, -errno, ret_error)
-                  : add_sum(sums, path, *file, ret_error);
+        err = fd < 0           ? fd
+              : fsync(fd) != 0 ? kmr_ctl_error_file("flush", path, -errno)
+                               : add_sum(sums, path, *file);
     }
-    if (err || (err = add_sum(sums, path, KMR_CTL_BACKUP_DOMAIN, ret_error))) {
+    if (err) {
         return err;
     }
-    return kmr_ctl_root_dir_write(path, SUMS, sums->str, ret_error);
+    TRY(add_sum(sums, path, KMR_CTL_BACKUP_DOMAIN));
+    return kmr_ctl_root_dir_write(path, SUMS, sums->str);
 }
 
-int kmr_ctl_backup_store_commit(const char *path, enum kmr_ctl_backup_kind kind,
-                                const char *parent, char **ret_path,
-                                char **ret_error)
+kmr_err kmr_ctl_backup_store_commit(const char *path,
+                                    enum kmr_ctl_backup_kind kind,
+                                    const char *parent, char **ret_path)
 {
     g_autofree char *store = g_path_get_dirname(path);
     g_autofree char *final =
         g_strdup_printf("%s/%.*s%s", store, TIME_LENGTH, strrchr(path, '/') + 1,
                         suffixes[kind]);
-    int err = write_sums(path, parent, ret_error);
 
-    if (err || (err = kmr_ctl_root_dir_rename(store, basename(path),
-                                              basename(final), ret_error))) {
-        return err;
-    }
+    TRY(write_sums(path, parent));
+    TRY(kmr_ctl_root_dir_rename(store, basename(path), basename(final)));
     *ret_path = g_steal_pointer(&final);
     return 0;
 }
@@ -507,7 +478,7 @@ static bool is_intact(const char *store, const char *name)
 {
     g_autofree char *error = NULL;
 
-    if (kmr_ctl_backup_store_verify(store, name, &error) != 0) {
+    if (CATCH(&error, kmr_ctl_backup_store_verify(store, name)) != 0) {
         fprintf(stderr, "kemarictl: %s; keeping an older chain\n", error);
         return false;
     }
@@ -566,13 +537,11 @@ GStrv kmr_ctl_backup_store_list_expiring(const char *store, unsigned keep)
     return list_expired(store, names, keep - 1, false);
 }
 
-int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
-                               char **ret_error)
+kmr_err kmr_ctl_backup_store_prune(const char *store, unsigned keep)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
     g_auto(GStrv) expired = NULL;
     unsigned chains = 0;
-    int err;
 
     for (char **name = names; *name; name++) {
         chains += kmr_ctl_backup_store_is_full(*name);
@@ -580,17 +549,13 @@ int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
     if (chains <= keep) {
         return 0;
     }
-    if ((err = check_all_formats(store, names, ret_error))) {
-        return err;
-    }
+    TRY(check_all_formats(store, names));
     expired = list_expired(store, names, keep, true);
     for (char **name = expired; *name; name++) {
         g_autofree char *partial = g_strconcat(*name, PARTIAL, NULL);
 
         printf("removing %s/%s\n", store, *name);
-        if ((err = kmr_ctl_root_dir_rename(store, *name, partial, ret_error))) {
-            return err;
-        }
+        TRY(kmr_ctl_root_dir_rename(store, *name, partial));
     }
     /* Another site may be writing its next backup. */
     remove_matching(store, NAME_PATTERN "\\" PARTIAL "$");

@@ -18,8 +18,8 @@
  *
  * All access goes through root_dir.h. A store that it refuses lists no backup.
  *
- * The functions block. Strings that they return, and the message in
- * `ret_error` after a result of -errno, are freed with g_free().
+ * The functions block. They follow error.h, and the strings that they return
+ * are freed with g_free().
  */
 
 #include <stdbool.h>
@@ -29,6 +29,7 @@
 
 #include "hypervisor/domxml.h"
 #include "kemarictl/disk/chain.h"
+#include "kemarictl/util/error.h"
 
 /* These are the files of a backup. */
 #define KMR_CTL_BACKUP_IMAGE_SUFFIX ".qcow2"
@@ -57,13 +58,13 @@ void kmr_ctl_backup_store_watch(const char *store);
  * Opens the disk `target` of the backup `path`, with its images in the earlier
  * backups, and gets its virtual size.
  */
-int kmr_ctl_backup_store_chain(const char *path, const char *target,
-                               struct kmr_ctl_chain **ret_chain,
-                               uint64_t *ret_bytes, char **ret_error);
+kmr_err kmr_ctl_backup_store_chain(const char *path, const char *target,
+                                   struct kmr_ctl_chain **ret_chain,
+                                   uint64_t *ret_bytes);
 
 /* Reads the domain XML of the backup `path`, for kmr_domxml_free(). */
-int kmr_ctl_backup_store_domain(const char *path, struct kmr_domxml **ret_dom,
-                                char **ret_error);
+kmr_err kmr_ctl_backup_store_domain(const char *path,
+                                    struct kmr_domxml **ret_dom);
 
 /*
  * These list the complete backups, oldest first, for g_strfreev(). Only the
@@ -98,20 +99,18 @@ bool kmr_ctl_backup_store_is_foreign(const char *store,
                                      const struct kmr_domxml *dom);
 
 /* Checks each file that the backup `name` needs, and prints the progress. */
-int kmr_ctl_backup_store_verify(const char *store, const char *name,
-                                char **ret_error);
+kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name);
 
 /* Creates the directory for a new backup, and removes any incomplete ones. */
-int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
-                               char **ret_error);
+kmr_err kmr_ctl_backup_store_begin(const char *store, char **ret_path);
 
 /*
  * Completes the backup in `path`, and gets its final path. `parent` is a name,
  * or NULL for a full backup.
  */
-int kmr_ctl_backup_store_commit(const char *path, enum kmr_ctl_backup_kind kind,
-                                const char *parent, char **ret_path,
-                                char **ret_error);
+kmr_err kmr_ctl_backup_store_commit(const char *path,
+                                    enum kmr_ctl_backup_kind kind,
+                                    const char *parent, char **ret_path);
 
 /* Removes the incomplete backups. */
 void kmr_ctl_backup_store_clean(const char *store);
@@ -122,8 +121,7 @@ void kmr_ctl_backup_store_clean(const char *store);
  * labeled backups, the undo points that are younger than a kept chain, and all
  * that these depend on.
  */
-int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
-                               char **ret_error);
+kmr_err kmr_ctl_backup_store_prune(const char *store, unsigned keep);
 
 /*
  * Returns the most that such a pruning removes after one more backup, which may

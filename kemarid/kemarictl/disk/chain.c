@@ -64,27 +64,26 @@ const char *kmr_ctl_chain_format(const xmlNode *layer)
     return format ? g_intern_string(format) : "raw";
 }
 
-static int open_local(struct kmr_ctl_chain *image, char **ret_error)
+static kmr_err open_local(struct kmr_ctl_chain *image)
 {
     struct stat status;
 
     image->fd = kmr_safepath_open(image->name, O_PATH);
     if (image->fd < 0 || fstat(image->fd, &status) != 0) {
         return kmr_ctl_error_file("open", image->name,
-                                  image->fd < 0 ? image->fd : -errno,
-                                  ret_error);
+                                  image->fd < 0 ? image->fd : -errno);
     }
     if (S_ISBLK(status.st_mode)) {
         image->kind = KMR_CTL_CHAIN_DEVICE;
     } else if (!S_ISREG(status.st_mode)) {
-        return kmr_ctl_error_file("open", image->name, -ENOTBLK, ret_error);
+        return kmr_ctl_error_file("open", image->name, -ENOTBLK);
     }
     image->direct = true;
     return 0;
 }
 
-int kmr_ctl_chain_open_top(const xmlNode *layer,
-                           struct kmr_ctl_chain **ret_chain, char **ret_error)
+kmr_err kmr_ctl_chain_open_top(const xmlNode *layer,
+                               struct kmr_ctl_chain **ret_chain)
 {
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image =
         kmr_ctl_chain_new(-1, NULL, kmr_ctl_chain_format(layer));
@@ -93,17 +92,17 @@ int kmr_ctl_chain_open_top(const xmlNode *layer,
     if (kmr_xml_find(layer, "self::disk/source[@protocol='rbd']") &&
         strcmp(image->format, "raw") == 0) {
         image->kind = KMR_CTL_CHAIN_RBD;
-        err = kmr_ctl_rbd_source(layer, &image->name, &image->fd, ret_error);
+        err = kmr_ctl_rbd_source(layer, &image->name, &image->fd);
     } else if (!(image->name = kmr_ctl_chain_location(layer))) {
         g_autofree char *target = kmr_xml_text(
             kmr_xml_find(layer, "ancestor-or-self::disk/target/@dev"));
 
-        err = kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                "an image of disk %s is not a file, a block "
-                                "device or an NBD export",
-                                target);
+        err = kmr_ctl_fail(-ENOTSUP,
+                           "an image of disk %s is not a file, a block "
+                           "device or an NBD export",
+                           target);
     } else if (image->name[0] == '/') {
-        err = open_local(image, ret_error);
+        err = open_local(image);
     } else {
         image->kind = KMR_CTL_CHAIN_NBD;
     }
@@ -114,7 +113,7 @@ int kmr_ctl_chain_open_top(const xmlNode *layer,
 }
 
 /* This is no defense, but the image's data would be incomplete. */
-static int check_header(const struct kmr_ctl_chain *image, char **ret_error)
+static kmr_err check_header(const struct kmr_ctl_chain *image)
 {
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image found;
@@ -124,11 +123,11 @@ static int check_header(const struct kmr_ctl_chain *image, char **ret_error)
         return 0;
     }
     if ((err = kmr_image_inspect(image->name, "qcow2", 0, &found, why))) {
-        return kmr_ctl_error_set(ret_error, err, "%s", why);
+        return kmr_ctl_fail(err, "%s", why);
     }
     if (found.has_backing && !image->backing) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "%s names a backing image, but the XML does not; if you made "
             "this overlay, name its base in <backingStore>",
             image->name);
@@ -136,17 +135,17 @@ static int check_header(const struct kmr_ctl_chain *image, char **ret_error)
     return 0;
 }
 
-int kmr_ctl_chain_open(const xmlNode *layer, struct kmr_ctl_chain **ret_chain,
-                       char **ret_error)
+kmr_err kmr_ctl_chain_open(const xmlNode *layer,
+                           struct kmr_ctl_chain **ret_chain)
 {
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = NULL;
     int err;
 
     if (kmr_xml_child(layer, "source") &&
-        ((err = kmr_ctl_chain_open_top(layer, &chain, ret_error)) ||
+        ((err = kmr_ctl_chain_open_top(layer, &chain)) ||
          (err = kmr_ctl_chain_open(kmr_xml_child(layer, "backingStore"),
-                                   &chain->backing, ret_error)) ||
-         (err = check_header(chain, ret_error)))) {
+                                   &chain->backing)) ||
+         (err = check_header(chain)))) {
         return err;
     }
     *ret_chain = g_steal_pointer(&chain);

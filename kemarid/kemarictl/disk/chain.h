@@ -15,6 +15,8 @@
 #include <glib.h>
 #include <libxml/tree.h>
 
+#include "kemarictl/util/error.h"
+
 enum kmr_ctl_chain_kind {
     KMR_CTL_CHAIN_FILE,
     KMR_CTL_CHAIN_DEVICE,
@@ -46,14 +48,14 @@ char *kmr_ctl_chain_location(const xmlNode *layer);
 const char *kmr_ctl_chain_format(const xmlNode *layer);
 
 /* Opens only the image of `layer`, whatever its content is. */
-int kmr_ctl_chain_open_top(const xmlNode *layer,
-                           struct kmr_ctl_chain **ret_chain, char **ret_error);
+kmr_err kmr_ctl_chain_open_top(const xmlNode *layer,
+                               struct kmr_ctl_chain **ret_chain);
 
 /*
  * Opens `layer` and those below it, or gets NULL if it has no source. As at a
  * boot, a local image is refused if it needs a file that the XML lacks.
  */
-int kmr_ctl_chain_open(const xmlNode *layer, struct kmr_ctl_chain **ret_chain,
-                       char **ret_error);
+kmr_err kmr_ctl_chain_open(const xmlNode *layer,
+                           struct kmr_ctl_chain **ret_chain);
 
 #endif

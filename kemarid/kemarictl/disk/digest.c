@@ -13,11 +13,11 @@
 #include <gnutls/crypto.h>
 
 #include "common/file.h"
-#include "common/format.h"
 #include "common/safepath.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/format.h"
 #include "storage/imagewatch.h"
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
@@ -55,12 +55,12 @@ int kmr_ctl_digest_range(int fd, off_t offset, off_t bytes, char **ret_text)
 }
 
 /* Returns NULL if the version is unknown. */
-static json_t *load_cache(char **ret_error)
+static json_t *load_cache(void)
 {
     json_auto_t *cache = json_load_file(STATE_DIR "/" CACHE_NAME, 0, NULL);
 
-    if (kmr_format_check_json(STATE_DIR "/" CACHE_NAME, cache, FORMAT_VERSION,
-                              ret_error) != 0) {
+    if (kmr_ctl_format_check_json(STATE_DIR "/" CACHE_NAME, cache,
+                                  FORMAT_VERSION) != 0) {
         return NULL;
     }
     json_object_del(cache, KMR_FORMAT_KEY);
@@ -71,7 +71,7 @@ bool kmr_ctl_digest_equal(uint64_t stamp, uint64_t other)
 {
     g_autofree char *first = g_strdup_printf("%" PRIx64, stamp);
     g_autofree char *second = g_strdup_printf("%" PRIx64, other);
-    json_auto_t *cache = load_cache(NULL);
+    json_auto_t *cache = QUIETLY(load_cache());
 
     return json_equal(json_object_get(cache, first),
                       json_object_get(cache, second));
@@ -109,7 +109,7 @@ static void add_to_cache(const char *stamp, const char *digest)
          i++) {
         g_usleep(LOCK_RETRY_US);
     }
-    if (!(cache = load_cache(NULL))) {
+    if (!(cache = QUIETLY(load_cache()))) {
         return;
     }
     if (json_object_size(cache) >= CACHE_MAX) {
@@ -146,7 +146,7 @@ static int digest_main(const struct kmr_ctl_args *args)
 {
     const char *path = args->operands[0], *stamp = args->operands[1];
     g_autofree char *error = NULL, *digest = NULL;
-    json_auto_t *cache = load_cache(&error);
+    json_auto_t *cache = CATCH(&error, load_cache());
     int err;
 
     if (!cache) {

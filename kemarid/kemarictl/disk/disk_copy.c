@@ -57,18 +57,18 @@ struct side {
 };
 
 /* The image is unlocked afterward. */
-static void disconnect(struct side *side, char **ret_error)
+static kmr_err disconnect(struct side *side)
 {
     if (side->nbd) {
         nbd_shutdown(side->nbd, 0);
         g_clear_pointer(&side->nbd, nbd_close);
     }
-    kmr_ctl_image_tool_finish(&side->server, ret_error);
+    return kmr_ctl_image_tool_finish(&side->server);
 }
 
 static void close_side(struct side *side)
 {
-    disconnect(side, NULL);
+    QUIETLY(disconnect(side));
     g_free(side->bitmap_context);
     g_free(side->allocation.reply);
     g_free(side->dirty.reply);
@@ -84,16 +84,15 @@ static const char *name_of(const struct side *side)
 }
 
 /* A server that has exited knows the reason better than its client. */
-static int fail(struct side *side, const char *verb, char **ret_error)
+static kmr_err fail(struct side *side, const char *verb)
 {
     g_autofree char *client = g_strdup(nbd_get_error()), *server = NULL;
     bool export = !side->disk->chain;
 
-    disconnect(side, &server);
-    return kmr_ctl_error_set(ret_error, export ? -ECONNRESET : -EIO,
-                             "cannot %s %s%s: %s", verb,
-                             export ? "the export " : "", name_of(side),
-                             server ? server : client);
+    CATCH(&server, disconnect(side));
+    return kmr_ctl_fail(export ? -ECONNRESET : -EIO, "cannot %s %s%s: %s", verb,
+                        export ? "the export " : "", name_of(side),
+                        server ? server : client);
 }
 
 static int connect_export(struct side *side)
@@ -119,7 +118,7 @@ static struct extent first_extent(const struct side *side, const char *context,
                : (struct extent){ .end = side->bytes, .flags = unknown };
 }
 
-static int open_side(struct side *side, bool writable, char **ret_error)
+static kmr_err open_side(struct side *side, bool writable)
 {
     const struct kmr_ctl_chain *chain = side->disk->chain;
     int64_t bytes;
@@ -128,19 +127,19 @@ static int open_side(struct side *side, bool writable, char **ret_error)
     side->nbd = nbd_create();
     if (!side->nbd ||
         nbd_add_meta_context(side->nbd, LIBNBD_CONTEXT_BASE_ALLOCATION) < 0) {
-        return fail(side, "open", ret_error);
+        return fail(side, "open");
     }
     /* With direct I/O, a file may end within a block. QEMU pads a request. */
     nbd_set_strict_mode(side->nbd, nbd_get_strict_mode(side->nbd) &
                                        ~(uint32_t)LIBNBD_STRICT_ALIGN);
-    if (chain && (err = kmr_ctl_image_tool_serve(chain, writable, &side->server,
-                                                 &fd, ret_error))) {
+    if (chain &&
+        (err = kmr_ctl_image_tool_serve(chain, writable, &side->server, &fd))) {
         return err;
     }
     if ((chain ? nbd_connect_socket(side->nbd, fd) : connect_export(side)) <
             0 ||
         (bytes = nbd_get_size(side->nbd)) < 0) {
-        return fail(side, "open", ret_error);
+        return fail(side, "open");
     }
     side->bytes = (uint64_t)bytes;
     side->allocation = first_extent(side, LIBNBD_CONTEXT_BASE_ALLOCATION, 0);
@@ -182,8 +181,7 @@ static bool advance(struct extent *extent, uint64_t offset)
  * Moves `extent` forward so that it includes `offset`. Requests must be rare:
  * QEMU scans the whole range, and with a shared disk waits for a checkpoint.
  */
-static int seek(struct side *side, struct extent *extent, uint64_t offset,
-                char **ret_error)
+static kmr_err seek(struct side *side, struct extent *extent, uint64_t offset)
 {
     nbd_extent_callback callback = { .callback = on_extent,
                                      .user_data = extent };
@@ -191,12 +189,12 @@ static int seek(struct side *side, struct extent *extent, uint64_t offset,
     if (!advance(extent, offset) &&
         nbd_block_status(side->nbd, MIN(side->bytes - offset, STATUS_BYTES),
                          offset, callback, 0) < 0) {
-        return fail(side, "read", ret_error);
+        return fail(side, "read");
     }
     return advance(extent, offset)
                ? 0
-               : kmr_ctl_error_set(ret_error, -EPROTO,
-                                   "%s reports no block status", name_of(side));
+               : kmr_ctl_fail(-EPROTO, "%s reports no block status",
+                              name_of(side));
 }
 
 static bool is_zero(const struct side *side)
@@ -205,13 +203,12 @@ static bool is_zero(const struct side *side)
            LIBNBD_STATE_ZERO;
 }
 
-static int fill_buffer(struct side *side, uint64_t offset, size_t bytes,
-                       char **ret_error)
+static kmr_err fill_buffer(struct side *side, uint64_t offset, size_t bytes)
 {
     if (is_zero(side)) {
         memset(side->buffer, 0, bytes);
     } else if (nbd_pread(side->nbd, side->buffer, bytes, offset, 0) < 0) {
-        return fail(side, "read", ret_error);
+        return fail(side, "read");
     }
     return 0;
 }
@@ -239,8 +236,8 @@ static void note_write(struct progress *progress, uint64_t start, uint64_t end)
 }
 
 /* Writes each run of differing clusters at once, as direct I/O needs. */
-static int write_differences(const char *data, struct side *to, size_t bytes,
-                             struct progress *progress, char **ret_error)
+static kmr_err write_differences(const char *data, struct side *to,
+                                 size_t bytes, struct progress *progress)
 {
     uint64_t offset = progress->offset;
 
@@ -253,7 +250,7 @@ static int write_differences(const char *data, struct side *to, size_t bytes,
         if (at > start) {
             if (nbd_pwrite(to->nbd, data + start, at - start, offset + start,
                            0) < 0) {
-                return fail(to, "write", ret_error);
+                return fail(to, "write");
             }
             note_write(progress, offset + start, offset + at);
         }
@@ -273,22 +270,20 @@ static void pad(struct side *side, uint64_t end)
 }
 
 /* Handles the next range in which no extent changes. */
-static int copy_next(struct side *from, struct side *to,
-                     struct progress *progress, char **ret_error)
+static kmr_err copy_next(struct side *from, struct side *to,
+                         struct progress *progress)
 {
     uint64_t offset = progress->offset, end;
     size_t bytes;
-    int err = seek(from, &from->dirty, offset, ret_error);
+    int err = seek(from, &from->dirty, offset);
 
     if (err || !(from->dirty.flags & STATE_DIRTY)) {
         progress->offset = from->dirty.end;
         return err;
     }
-    if ((err = seek(from, &from->allocation, offset, ret_error)) ||
-        (err = seek(from, &from->confirmation, offset, ret_error)) ||
-        (err = seek(to, &to->allocation, offset, ret_error))) {
-        return err;
-    }
+    TRY(seek(from, &from->allocation, offset));
+    TRY(seek(from, &from->confirmation, offset));
+    TRY(seek(to, &to->allocation, offset));
     end = MIN(from->allocation.end, from->confirmation.end);
     end = MIN(end, MIN(from->dirty.end, to->allocation.end));
     end = MIN(end, progress->limit);
@@ -297,17 +292,15 @@ static int copy_next(struct side *from, struct side *to,
         return 0;
     }
     bytes = MIN(end - offset, READ_BYTES);
-    if ((err = kmr_ctl_free_space_check(KMR_CTL_FD_PATH(to->disk->chain->fd),
-                                        name_of(to), bytes, ret_error)) ||
-        (err = fill_buffer(from, offset, bytes, ret_error)) ||
-        (err = fill_buffer(to, offset, bytes, ret_error))) {
-        return err;
-    }
-    return write_differences(from->buffer, to, bytes, progress, ret_error);
+    TRY(kmr_ctl_free_space_check(KMR_CTL_FD_PATH(to->disk->chain->fd),
+                                 name_of(to), bytes));
+    TRY(fill_buffer(from, offset, bytes));
+    TRY(fill_buffer(to, offset, bytes));
+    return write_differences(from->buffer, to, bytes, progress);
 }
 
-static int copy_ranges(struct side *from, struct side *to, const char *label,
-                       struct progress *progress, char **ret_error)
+static kmr_err copy_ranges(struct side *from, struct side *to,
+                           const char *label, struct progress *progress)
 {
     const GArray *only = from->disk->ranges;
     const struct kmr_ctl_disk_range whole = { 0, MAX(from->bytes, to->bytes) };
@@ -324,27 +317,25 @@ static int copy_ranges(struct side *from, struct side *to, const char *label,
                 pad(from, to->bytes);
             }
             kmr_ctl_progress_bytes(label, progress->offset, whole.end);
-            err = copy_next(from, to, progress, ret_error);
+            err = copy_next(from, to, progress);
         }
     }
     return err;
 }
 
-int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
-                      const struct kmr_ctl_chain *target, const char *label,
-                      char **ret_error)
+kmr_err kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
+                          const struct kmr_ctl_chain *target, const char *label)
 {
     g_autoptr(GArray) ranges = NULL;
     uint64_t bytes;
 
-    return kmr_ctl_disk_copy_noting(source, target, label, &ranges, &bytes,
-                                    ret_error);
+    return kmr_ctl_disk_copy_noting(source, target, label, &ranges, &bytes);
 }
 
-int kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
-                             const struct kmr_ctl_chain *target,
-                             const char *label, GArray **ret_ranges,
-                             uint64_t *ret_bytes, char **ret_error)
+kmr_err kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
+                                 const struct kmr_ctl_chain *target,
+                                 const char *label, GArray **ret_ranges,
+                                 uint64_t *ret_bytes)
 {
     g_autoptr(GArray) ranges =
         g_array_new(false, false, sizeof(struct kmr_ctl_disk_range));
@@ -352,14 +343,15 @@ int kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
     SIDE_AUTO struct side from = { .disk = source };
     SIDE_AUTO struct side to = { .disk = &result };
     struct progress progress = { .differences = ranges };
-    int err = open_side(&from, false, ret_error);
+    int err = open_side(&from, false);
 
-    err = err ? err : open_side(&to, true, ret_error);
-    if (err || (err = copy_ranges(&from, &to, label, &progress, ret_error))) {
+    err = err ? err : open_side(&to, true);
+    if (err) {
         return err;
     }
+    TRY(copy_ranges(&from, &to, label, &progress));
     if (nbd_flush(to.nbd, 0) < 0) {
-        return fail(&to, "flush", ret_error);
+        return fail(&to, "flush");
     }
     printf("%s: %.1f MiB compared, %.1f MiB written\n", label,
            (double)progress.compared / (1 << 20),
@@ -369,11 +361,11 @@ int kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
     return 0;
 }
 
-int kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk, uint64_t *ret_bytes,
-                           char **ret_error)
+kmr_err kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk,
+                               uint64_t *ret_bytes)
 {
     SIDE_AUTO struct side side = { .disk = disk };
-    int err = open_side(&side, false, ret_error);
+    int err = open_side(&side, false);
 
     if (!err) {
         *ret_bytes = side.bytes;
@@ -381,32 +373,31 @@ int kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk, uint64_t *ret_bytes,
     return err;
 }
 
-int kmr_ctl_disk_copy_read(const struct kmr_ctl_disk *disk, uint32_t bytes,
-                           void *ret_data, char **ret_error)
+kmr_err kmr_ctl_disk_copy_read(const struct kmr_ctl_disk *disk, uint32_t bytes,
+                               void *ret_data)
 {
     SIDE_AUTO struct side side = { .disk = disk };
-    int err = open_side(&side, false, ret_error);
+    int err = open_side(&side, false);
 
     if (!err && nbd_pread(side.nbd, ret_data, bytes, 0, 0) < 0) {
-        return fail(&side, "read", ret_error);
+        return fail(&side, "read");
     }
     return err;
 }
 
-int kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes,
-                           char **ret_error)
+kmr_err kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes)
 {
     SIDE_AUTO struct side side = { .disk = disk };
-    int err = open_side(&side, true, ret_error);
+    int err = open_side(&side, true);
 
     if (!err &&
         (nbd_zero(side.nbd, bytes, 0, 0) < 0 || nbd_flush(side.nbd, 0) < 0)) {
-        return fail(&side, "write", ret_error);
+        return fail(&side, "write");
     }
     return err;
 }
 
-int kmr_ctl_disk_copy_nvram(const char *source, int target_fd, char **ret_error)
+kmr_err kmr_ctl_disk_copy_nvram(const char *source, int target_fd)
 {
     g_autofree char *data = g_malloc(NVRAM_MAX_BYTES);
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(source, O_RDONLY | O_NONBLOCK);
@@ -420,5 +411,5 @@ int kmr_ctl_disk_copy_nvram(const char *source, int target_fd, char **ret_error)
                  fsync(target_fd) != 0)) {
         err = -errno;
     }
-    return err ? kmr_ctl_error_file("copy", source, err, ret_error) : 0;
+    return err ? kmr_ctl_error_file("copy", source, err) : 0;
 }

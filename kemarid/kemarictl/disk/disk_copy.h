@@ -7,13 +7,13 @@
  * the target is a qcow2 overlay, it therefore ends up as an increment of its
  * backing image.
  *
- * The functions block, and return 0, or else a message to g_free() in
- * `ret_error` and a value that is not 0.
+ * The functions block, and follow error.h.
  */
 
 #include <stdint.h>
 
 #include "kemarictl/disk/chain.h"
+#include "kemarictl/util/error.h"
 
 /* A disk is either a chain of images, or an export of a running NBD server. */
 struct kmr_ctl_disk {
@@ -35,16 +35,15 @@ struct kmr_ctl_disk_range {
 #define KMR_CTL_DISK(images) (&(const struct kmr_ctl_disk){ .chain = (images) })
 
 /* Gets the size of `disk` as a guest sees it. */
-int kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk, uint64_t *ret_bytes,
-                           char **ret_error);
+kmr_err kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk,
+                               uint64_t *ret_bytes);
 
 /* Reads the first `bytes` of `disk`. */
-int kmr_ctl_disk_copy_read(const struct kmr_ctl_disk *disk, uint32_t bytes,
-                           void *ret_data, char **ret_error);
+kmr_err kmr_ctl_disk_copy_read(const struct kmr_ctl_disk *disk, uint32_t bytes,
+                               void *ret_data);
 
 /* Zeroes the first `bytes` of `disk`, and flushes it. */
-int kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes,
-                           char **ret_error);
+kmr_err kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes);
 
 /*
  * Copies `source` to the start of `target`, zeroes the rest, and flushes it.
@@ -52,24 +51,23 @@ int kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes,
  * has failed, and -ENOSPC before the file system of `target` is full
  * (free_space.h).
  */
-int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
-                      const struct kmr_ctl_chain *target, const char *label,
-                      char **ret_error);
+kmr_err kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
+                          const struct kmr_ctl_chain *target,
+                          const char *label);
 
 /*
  * Does the same, and gets a new array of ranges that cover all differences. The
  * sum of the bytes that were written goes to `ret_bytes`.
  */
-int kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
-                             const struct kmr_ctl_chain *target,
-                             const char *label, GArray **ret_ranges,
-                             uint64_t *ret_bytes, char **ret_error);
+kmr_err kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
+                                 const struct kmr_ctl_chain *target,
+                                 const char *label, GArray **ret_ranges,
+                                 uint64_t *ret_bytes);
 
 /*
  * Copies a file of UEFI variables durably into the empty file `target_fd`.
  * QEMU's user can write to their directory, so its links are not followed.
  */
-int kmr_ctl_disk_copy_nvram(const char *source, int target_fd,
-                            char **ret_error);
+kmr_err kmr_ctl_disk_copy_nvram(const char *source, int target_fd);
 
 #endif

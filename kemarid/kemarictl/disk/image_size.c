@@ -79,12 +79,12 @@ static char *resize(const json_t *image, uint64_t bytes)
     if (!is_recorded_file(image, KMR_CTL_FD_PATH(file->fd))) {
         return g_strdup("the file was replaced");
     }
-    kmr_ctl_image_tool_resize(file, bytes, &error);
+    CATCH(&error, kmr_ctl_image_tool_resize(file, bytes));
     return error;
 }
 
 int kmr_ctl_image_size_grow(json_t *images, const char *sizes,
-                            char ret_error[KMR_IMAGE_WHY_MAX])
+                            char ret_why[KMR_IMAGE_WHY_MAX])
 {
     const char *name;
     json_t *image;
@@ -101,14 +101,14 @@ int kmr_ctl_image_size_grow(json_t *images, const char *sizes,
             continue;
         }
         if (is_recorded_volume(image)) {
-            kmr_ctl_lvm_extend(kmr_ctl_json_str(image, "path"), wanted, &error);
+            CATCH(&error,
+                  kmr_ctl_lvm_extend(kmr_ctl_json_str(image, "path"), wanted));
         } else {
             error = resize(image, wanted);
         }
         if (error) {
-            snprintf(ret_error, KMR_IMAGE_WHY_MAX,
-                     "disk %s: cannot grow %s: %s", name,
-                     kmr_ctl_json_str(image, "path"), error);
+            snprintf(ret_why, KMR_IMAGE_WHY_MAX, "disk %s: cannot grow %s: %s",
+                     name, kmr_ctl_json_str(image, "path"), error);
             return -1;
         }
         count++;

@@ -21,9 +21,9 @@ char *kmr_ctl_image_size_measure(json_t *images);
 /*
  * Grows each image that is smaller than in `sizes`. R9 must allow that the
  * images are overwritten. Returns the number of grown images, or -1 and a
- * message in `ret_error`.
+ * message in `ret_why`.
  */
 int kmr_ctl_image_size_grow(json_t *images, const char *sizes,
-                            char ret_error[KMR_IMAGE_WHY_MAX]);
+                            char ret_why[KMR_IMAGE_WHY_MAX]);
 
 #endif

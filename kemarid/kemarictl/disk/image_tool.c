@@ -83,7 +83,7 @@ static int reopen(int fd, int flags)
 
 /* Adds a descriptor of one image. Returns its protocol's options, or NULL. */
 static json_t *add_image(struct call *call, const struct kmr_ctl_chain *image,
-                         int flags, char **ret_error)
+                         int flags)
 {
     g_autoptr(GUri) uri = image->kind == KMR_CTL_CHAIN_NBD
                               ? g_uri_parse(image->name, G_URI_FLAGS_NONE, NULL)
@@ -94,7 +94,7 @@ static json_t *add_image(struct call *call, const struct kmr_ctl_chain *image,
                                                : reopen(image->fd, flags);
 
     if (fd < 0) {
-        kmr_ctl_error_file("open", image->name, fd, ret_error);
+        (void)kmr_ctl_error_file("open", image->name, fd);
         return NULL;
     }
     call->fds[call->count++] = fd;
@@ -112,22 +112,20 @@ static json_t *add_image(struct call *call, const struct kmr_ctl_chain *image,
 
 /* Returns the chain's options, or NULL. They override each backing name. */
 static json_t *add_layers(struct call *call, const struct kmr_ctl_chain *chain,
-                          int mode, char **ret_error)
+                          int mode)
 {
     json_auto_t *file =
-        add_image(call, chain, mode | (chain->direct ? O_DIRECT : 0),
-                  ret_error);
-    json_auto_t *backing =
-        file && chain->backing
-            ? add_layers(call, chain->backing, O_RDONLY, ret_error)
-            : json_null();
+        add_image(call, chain, mode | (chain->direct ? O_DIRECT : 0));
+    json_auto_t *backing = file && chain->backing
+                               ? add_layers(call, chain->backing, O_RDONLY)
+                               : json_null();
 
     return json_pack("{s:s, s:O, s:O}", "driver", chain->format, "file", file,
                      "backing", backing);
 }
 
-static int add_chain(struct call *call, const struct kmr_ctl_chain *chain,
-                     int mode, char **ret_error)
+static kmr_err add_chain(struct call *call, const struct kmr_ctl_chain *chain,
+                         int mode)
 {
     json_auto_t *options = NULL;
     g_autofree char *text = NULL;
@@ -140,7 +138,7 @@ static int add_chain(struct call *call, const struct kmr_ctl_chain *chain,
                         NULL);
         return 0;
     }
-    if (!(options = add_layers(call, chain, mode, ret_error))) {
+    if (!(options = add_layers(call, chain, mode))) {
         return -EIO;
     }
     text = json_dumps(options, JSON_COMPACT);
@@ -150,8 +148,8 @@ static int add_chain(struct call *call, const struct kmr_ctl_chain *chain,
 
 /* ---- Running a tool ---- */
 
-static int start(struct call *call, const char *const *argv,
-                 struct kmr_ctl_image_tool *ret_tool, char **ret_error)
+static kmr_err start(struct call *call, const char *const *argv,
+                     struct kmr_ctl_image_tool *ret_tool)
 {
     pid_t pid;
 
@@ -159,11 +157,11 @@ static int start(struct call *call, const char *const *argv,
     for (int i = 0; i < KMR_CTL_SANDBOX_IMAGES; i++) {
         if (call->fds[i] < 0 &&
             (call->fds[i] = memfd_create(argv[0], MFD_CLOEXEC)) < 0) {
-            return kmr_ctl_error_file("run", argv[0], -errno, ret_error);
+            return kmr_ctl_error_file("run", argv[0], -errno);
         }
     }
     if ((pid = kmr_ctl_sandbox_start(argv, call->fds, call->count)) < 0) {
-        return kmr_ctl_error_file("run", argv[0], pid, ret_error);
+        return kmr_ctl_error_file("run", argv[0], pid);
     }
     *ret_tool = (struct kmr_ctl_image_tool){
         .program = argv[0],
@@ -186,7 +184,7 @@ static char *read_output(int fd)
     return g_strchomp(text);
 }
 
-int kmr_ctl_image_tool_finish(struct kmr_ctl_image_tool *tool, char **ret_error)
+kmr_err kmr_ctl_image_tool_finish(struct kmr_ctl_image_tool *tool)
 {
     g_autofree char *text = NULL;
     const char *options_end;
@@ -201,38 +199,35 @@ int kmr_ctl_image_tool_finish(struct kmr_ctl_image_tool *tool, char **ret_error)
     text = read_output(tool->output);
     close(tool->output);
     if (status <= 0) {
-        return status ? kmr_ctl_error_file("wait for", tool->program, status,
-                                           ret_error)
+        return status ? kmr_ctl_error_file("wait for", tool->program, status)
                       : 0;
     }
     /* A message that quotes the chain's options is too long to read. */
     options_end = strstr(text, "}': ");
-    return kmr_ctl_error_set(ret_error, -EIO, "%s has failed: %s",
-                             tool->program,
-                             options_end ? strchr(options_end, ' ') + 1
-                             : *text     ? text
-                                         : "it gave no reason");
+    return kmr_ctl_fail(-EIO, "%s has failed: %s", tool->program,
+                        options_end ? strchr(options_end, ' ') + 1
+                        : *text     ? text
+                                    : "it gave no reason");
 }
 
-static int run(struct call *call, const char *const *argv, char **ret_error)
+static kmr_err run(struct call *call, const char *const *argv)
 {
     struct kmr_ctl_image_tool tool = { 0 };
-    int err = start(call, argv, &tool, ret_error);
+    int err = start(call, argv, &tool);
 
-    return err ? err : kmr_ctl_image_tool_finish(&tool, ret_error);
+    return err ? err : kmr_ctl_image_tool_finish(&tool);
 }
 
 /* This command takes only a plain name. With -u, it reads no old header. */
-int kmr_ctl_image_tool_create(const struct kmr_ctl_chain *chain, uint64_t bytes,
-                              char **ret_error)
+kmr_err kmr_ctl_image_tool_create(const struct kmr_ctl_chain *chain,
+                                  uint64_t bytes)
 {
     CALL_AUTO struct call call = CALL_INIT;
     g_autofree char *size = g_strdup_printf("%" PRIu64, bytes);
     const struct kmr_ctl_chain *base = chain->backing;
     bool local = chain->kind != KMR_CTL_CHAIN_NBD;
     const char *name = local ? KMR_CTL_FD_PATH(call.count) : chain->name;
-    json_auto_t *file =
-        local ? add_image(&call, chain, O_RDWR, ret_error) : json_null();
+    json_auto_t *file = local ? add_image(&call, chain, O_RDWR) : json_null();
 
     if (!file) {
         return -EIO;
@@ -241,60 +236,47 @@ int kmr_ctl_image_tool_create(const struct kmr_ctl_chain *chain, uint64_t bytes,
                base ? KMR_ARGV("qemu-img", "create", "-f", chain->format, "-u",
                                "-b", base->name, "-F", base->format, name, size)
                     : KMR_ARGV("qemu-img", "create", "-f", chain->format, name,
-                               size),
-               ret_error);
+                               size));
 }
 
-int kmr_ctl_image_tool_resize(const struct kmr_ctl_chain *chain, uint64_t bytes,
-                              char **ret_error)
+kmr_err kmr_ctl_image_tool_resize(const struct kmr_ctl_chain *chain,
+                                  uint64_t bytes)
 {
     CALL_AUTO struct call call = CALL_INIT;
     g_autofree char *size = g_strdup_printf("%" PRIu64, bytes);
-    int err = add_chain(&call, chain, O_RDWR, ret_error);
+    int err = add_chain(&call, chain, O_RDWR);
 
     return err ? err
-               : run(&call,
-                     KMR_ARGV("qemu-img", "resize", "-f", chain->format,
-                              call.name, size),
-                     ret_error);
+               : run(&call, KMR_ARGV("qemu-img", "resize", "-f", chain->format,
+                                     call.name, size));
 }
 
-int kmr_ctl_image_tool_check(const struct kmr_ctl_chain *chain,
-                             char **ret_error)
+kmr_err kmr_ctl_image_tool_check(const struct kmr_ctl_chain *chain)
 {
     CALL_AUTO struct call call = CALL_INIT;
     struct kmr_ctl_image_tool tool = { 0 };
-    int err;
 
     if (strcmp(chain->format, "raw") == 0) {
         return 0;
     }
-    if ((err = add_chain(&call, chain, O_RDONLY, ret_error)) ||
-        (err = start(&call,
-                     KMR_ARGV("qemu-img", "check", "-f", chain->format,
-                              call.name),
-                     &tool, ret_error))) {
-        return err;
-    }
+    TRY(add_chain(&call, chain, O_RDONLY));
+    TRY(start(&call,
+              KMR_ARGV("qemu-img", "check", "-f", chain->format, call.name),
+              &tool));
     tool.harmless = CHECK_FOUND_LEAKS;
-    return kmr_ctl_image_tool_finish(&tool, ret_error);
+    return kmr_ctl_image_tool_finish(&tool);
 }
 
-int kmr_ctl_image_tool_measure(const struct kmr_ctl_chain *chain,
-                               uint64_t *ret_bytes, char **ret_error)
+kmr_err kmr_ctl_image_tool_measure(const struct kmr_ctl_chain *chain,
+                                   uint64_t *ret_bytes)
 {
     CALL_AUTO struct call call = CALL_INIT;
     g_autofree char *text = NULL;
     json_auto_t *sizes = NULL;
-    int err;
 
-    if ((err = add_chain(&call, chain, O_RDONLY, ret_error)) ||
-        (err = run(&call,
-                   KMR_ARGV("qemu-img", "measure", "--output=json", "-f",
-                            chain->format, "-O", "qcow2", call.name),
-                   ret_error))) {
-        return err;
-    }
+    TRY(add_chain(&call, chain, O_RDONLY));
+    TRY(run(&call, KMR_ARGV("qemu-img", "measure", "--output=json", "-f",
+                            chain->format, "-O", "qcow2", call.name)));
     text = read_output(call.fds[STDOUT_FILENO]);
     sizes = json_loads(text, 0, NULL);
     *ret_bytes =
@@ -323,9 +305,10 @@ static int connect_privately(int listener, int client)
     return err;
 }
 
-int kmr_ctl_image_tool_serve(const struct kmr_ctl_chain *chain, bool writable,
-                             struct kmr_ctl_image_tool *ret_tool,
-                             int *ret_socket, char **ret_error)
+kmr_err kmr_ctl_image_tool_serve(const struct kmr_ctl_chain *chain,
+                                 bool writable,
+                                 struct kmr_ctl_image_tool *ret_tool,
+                                 int *ret_socket)
 {
     CALL_AUTO struct call call = CALL_INIT;
     KMR_CTL_FD_AUTO int client = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -333,17 +316,14 @@ int kmr_ctl_image_tool_serve(const struct kmr_ctl_chain *chain, bool writable,
 
     call.fds[KMR_CTL_SANDBOX_LISTENER] = listener;
     if ((err = connect_privately(listener, client))) {
-        return kmr_ctl_error_file("create a socket in", "/run", err, ret_error);
+        return kmr_ctl_error_file("create a socket in", "/run", err);
     }
-    if ((err = add_chain(&call, chain, writable ? O_RDWR : O_RDONLY,
-                         ret_error)) ||
-        (err = start(&call,
-                     KMR_ARGV("qemu-nbd", "--format", chain->format,
-                              writable ? "--detect-zeroes=on" : "--read-only",
-                              call.name),
-                     ret_tool, ret_error))) {
-        return err;
-    }
+    TRY(add_chain(&call, chain, writable ? O_RDWR : O_RDONLY));
+    TRY(start(&call,
+              KMR_ARGV("qemu-nbd", "--format", chain->format,
+                       writable ? "--detect-zeroes=on" : "--read-only",
+                       call.name),
+              ret_tool));
     *ret_socket = kmr_ctl_fd_steal(&client);
     return 0;
 }

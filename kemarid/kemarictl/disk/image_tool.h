@@ -15,6 +15,7 @@
 #include <sys/types.h>
 
 #include "kemarictl/disk/chain.h"
+#include "kemarictl/util/error.h"
 
 /* This is a running tool. A `pid` of 0 stands for none. */
 struct kmr_ctl_image_tool {
@@ -28,31 +29,30 @@ struct kmr_ctl_image_tool {
  * Formats the top image as an empty one. For other programs, its header gets
  * the name and format of `chain->backing`, which need not be open.
  */
-int kmr_ctl_image_tool_create(const struct kmr_ctl_chain *chain, uint64_t bytes,
-                              char **ret_error);
+kmr_err kmr_ctl_image_tool_create(const struct kmr_ctl_chain *chain,
+                                  uint64_t bytes);
 
 /* Grows the top image. */
-int kmr_ctl_image_tool_resize(const struct kmr_ctl_chain *chain, uint64_t bytes,
-                              char **ret_error);
+kmr_err kmr_ctl_image_tool_resize(const struct kmr_ctl_chain *chain,
+                                  uint64_t bytes);
 
 /* Checks that a write to the top image would not spread damage in it. */
-int kmr_ctl_image_tool_check(const struct kmr_ctl_chain *chain,
-                             char **ret_error);
+kmr_err kmr_ctl_image_tool_check(const struct kmr_ctl_chain *chain);
 
 /* Gets the size of a qcow2 file that would hold the chain's data. */
-int kmr_ctl_image_tool_measure(const struct kmr_ctl_chain *chain,
-                               uint64_t *ret_bytes, char **ret_error);
+kmr_err kmr_ctl_image_tool_measure(const struct kmr_ctl_chain *chain,
+                                   uint64_t *ret_bytes);
 
 /*
  * Starts an NBD server for the chain, and gets its only connection. Close that,
  * and then call kmr_ctl_image_tool_finish().
  */
-int kmr_ctl_image_tool_serve(const struct kmr_ctl_chain *chain, bool writable,
-                             struct kmr_ctl_image_tool *ret_tool,
-                             int *ret_socket, char **ret_error);
+kmr_err kmr_ctl_image_tool_serve(const struct kmr_ctl_chain *chain,
+                                 bool writable,
+                                 struct kmr_ctl_image_tool *ret_tool,
+                                 int *ret_socket);
 
-/* Waits for the end of the tool, if any. `ret_error` is optional. */
-int kmr_ctl_image_tool_finish(struct kmr_ctl_image_tool *tool,
-                              char **ret_error);
+/* Waits for the end of the tool, if any. */
+kmr_err kmr_ctl_image_tool_finish(struct kmr_ctl_image_tool *tool);
 
 #endif

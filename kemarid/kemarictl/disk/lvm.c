@@ -29,7 +29,7 @@ static void append(GStrvBuilder *builder, const char *const *words)
     }
 }
 
-static int lvm(const char *const *args, char **ret_out, char **ret_error)
+static kmr_err lvm(const char *const *args, char **ret_out)
 {
     g_autoptr(GStrvBuilder) builder = g_strv_builder_new();
     g_autofree char *error = NULL;
@@ -42,36 +42,31 @@ static int lvm(const char *const *args, char **ret_out, char **ret_error)
            KMR_ARGV("env", "LC_ALL=C", "LVM_SUPPRESS_FD_WARNINGS=1", "lvm"));
     append(builder, args);
     argv = kmr_ctl_unit_leave(builder);
-    status = kmr_ctl_program_run((const char *const *)argv, NULL, TIMEOUT_MS,
-                                 ret_out, &error);
+    status = CATCH(&error, kmr_ctl_program_run((const char *const *)argv, NULL,
+                                               TIMEOUT_MS, ret_out));
     if (status == 0) {
         return 0;
     }
     /* The message begins with the wrapper's name. */
     rest = g_str_has_prefix(error, argv[0]) ? error + strlen(argv[0]) : NULL;
-    return kmr_ctl_error_set(ret_error, -EIO, "%s%s", rest ? args[0] : "",
-                             rest ? rest : error);
+    return kmr_ctl_fail(-EIO, "%s%s", rest ? args[0] : "", rest ? rest : error);
 }
 
 /* Gets the first row that "lvs" or "vgs" selects, or NULL if there is none. */
-static int report(const char *command, const char *fields, const char *select,
-                  json_t **ret_row, char **ret_error)
+static kmr_err report(const char *command, const char *fields,
+                      const char *select, json_t **ret_row)
 {
     g_autofree char *out = NULL, *kind = g_strndup(command, strlen("lv"));
     json_auto_t *all = NULL;
     json_t *rows;
-    int err =
-        lvm(KMR_ARGV(command, "--reportformat=json", "--units=b", "--nosuffix",
-                     "--binary", "--options", fields, "--select", select),
-            &out, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(lvm(KMR_ARGV(command, "--reportformat=json", "--units=b", "--nosuffix",
+                     "--binary", "--options", fields, "--select", select),
+            &out));
     all = json_loads(out, 0, NULL);
     if (json_unpack(all, "{s:[{s:o}]}", "report", kind, &rows) != 0) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG,
-                                 "%s has printed no valid report", command);
+        return kmr_ctl_fail(-EBADMSG, "%s has printed no valid report",
+                            command);
     }
     *ret_row = json_incref(json_array_get(rows, 0));
     return 0;
@@ -103,8 +98,8 @@ bool kmr_ctl_lvm_is_volume(const char *path)
            g_str_has_prefix(device.id, "LVM-");
 }
 
-int kmr_ctl_lvm_find(const char *path, struct kmr_ctl_lvm_volume *ret_volume,
-                     char **ret_error)
+kmr_err kmr_ctl_lvm_find(const char *path,
+                         struct kmr_ctl_lvm_volume *ret_volume)
 {
     g_autofree char *select =
         g_strdup_printf("lv_path=\"%s\" || lv_dm_path=\"%s\"", path, path);
@@ -112,11 +107,14 @@ int kmr_ctl_lvm_find(const char *path, struct kmr_ctl_lvm_volume *ret_volume,
     json_auto_t *row = NULL;
     int err =
         report("lvs", "vg_name,lv_name,pool_lv,lv_size,data_percent,segtype",
-               select, &row, ret_error);
+               select, &row);
     bool thin = kmr_ctl_json_is(row, "segtype", "thin");
 
     if (err || !row) {
-        return err ? err : -ENODEV;
+        if (err) {
+            return err;
+        }
+        return -ENODEV;
     }
     g_strlcpy(volume.group, kmr_ctl_json_str(row, "vg_name"),
               sizeof(volume.group));
@@ -131,14 +129,13 @@ int kmr_ctl_lvm_find(const char *path, struct kmr_ctl_lvm_volume *ret_volume,
     return 0;
 }
 
-int kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
-                      struct kmr_ctl_lvm_space *ret_space, char **ret_error)
+kmr_err kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
+                          struct kmr_ctl_lvm_space *ret_space)
 {
     struct kmr_ctl_lvm_space space;
     bool thin = volume->pool[0];
     g_autofree char *select = NULL;
     json_auto_t *row = NULL;
-    int err;
 
     snprintf(space.name, sizeof(space.name), "%s%s%s", volume->group,
              thin ? "/" : "", volume->pool);
@@ -146,29 +143,23 @@ int kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
         g_strdup_printf("%s=\"%s\"",
                         thin ? "segtype=thin-pool && lv_full_name" : "vg_name",
                         space.name);
-    err =
-        thin ? report("lvs",
+    TRY(thin ? report("lvs",
                       "vg_extent_size,lv_size,data_percent,metadata_percent,"
                       "zero,lv_when_full",
-                      select, &row, ret_error)
-             : report("vgs", "vg_extent_size,vg_free", select, &row, ret_error);
-    if (err) {
-        return err;
-    }
+                      select, &row)
+             : report("vgs", "vg_extent_size,vg_free", select, &row));
     space.extent_bytes = bytes_of(row, "vg_extent_size");
     if (space.extent_bytes == 0) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "there is no %s %s; create it",
-                                 thin ? "thin pool" : "volume group",
-                                 space.name);
+        return kmr_ctl_fail(-ENOENT, "there is no %s %s; create it",
+                            thin ? "thin pool" : "volume group", space.name);
     }
     /*
      * A resync skips zeroes where the target has no chunk yet. In such a pool,
      * a later write to that chunk would turn them into old data.
      */
     if (kmr_ctl_json_is(row, "zero", "0")) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOTSUP,
+        return kmr_ctl_fail(
+            -ENOTSUP,
             "the thin pool %s does not zero new chunks, which corrupts "
             "replicas; run: lvchange --zero y %s",
             space.name, space.name);
@@ -182,14 +173,13 @@ int kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
     return 0;
 }
 
-static int mark_blank(uint64_t stamp, char **ret_error)
+static kmr_err mark_blank(uint64_t stamp)
 {
     g_autofree char *name = g_strdup_printf(BLANK_MARK, stamp);
     int err = kmr_file_replace(STATE_DIR, name, "");
 
-    return err ? kmr_ctl_error_set(ret_error, err,
-                                   "cannot write " STATE_DIR "/%s: %s", name,
-                                   strerror(-err))
+    return err ? kmr_ctl_fail(err, "cannot write " STATE_DIR "/%s: %s", name,
+                              strerror(-err))
                : 0;
 }
 
@@ -213,29 +203,26 @@ int kmr_ctl_lvm_clear_blank(uint64_t stamp)
 }
 
 /* kemarid inspects a device when it appears, so it gets its name last. */
-int kmr_ctl_lvm_create(const struct kmr_ctl_lvm_volume *volume,
-                       uint64_t (*stamp)(const char *path), char **ret_error)
+kmr_err kmr_ctl_lvm_create(const struct kmr_ctl_lvm_volume *volume,
+                           uint64_t (*stamp)(const char *path))
 {
     const char *group = volume->group;
     g_autofree char *draft = g_strconcat(volume->name, DRAFT_SUFFIX, NULL);
     g_autofree char *path = g_strdup_printf("/dev/%s/%s", group, draft);
     g_autofree char *size = g_strdup_printf("%" PRIu64 "b", volume->bytes);
-    int err;
 
-    if ((access(path, F_OK) == 0 &&
-         (err = lvm(KMR_ARGV("lvremove", "--yes", path), NULL, ret_error))) ||
-        (err = lvm(volume->pool[0]
-                       ? KMR_ARGV("lvcreate", "--yes", "--name", draft,
-                                  "--virtualsize", size, "--thinpool",
-                                  volume->pool, group)
-                       : KMR_ARGV("lvcreate", "--yes", "--name", draft,
-                                  "--size", size, "--wipesignatures=y", group),
-                   NULL, ret_error)) ||
-        (err = mark_blank(stamp(path), ret_error))) {
-        return err;
+    if (access(path, F_OK) == 0) {
+        TRY(lvm(KMR_ARGV("lvremove", "--yes", path), NULL));
     }
-    return lvm(KMR_ARGV("lvrename", group, draft, volume->name), NULL,
-               ret_error);
+    TRY(lvm(volume->pool[0]
+                ? KMR_ARGV("lvcreate", "--yes", "--name", draft,
+                           "--virtualsize", size, "--thinpool", volume->pool,
+                           group)
+                : KMR_ARGV("lvcreate", "--yes", "--name", draft, "--size", size,
+                           "--wipesignatures=y", group),
+            NULL));
+    TRY(mark_blank(stamp(path)));
+    return lvm(KMR_ARGV("lvrename", group, draft, volume->name), NULL);
 }
 
 uint64_t kmr_ctl_lvm_reserved(const struct kmr_ctl_lvm_volume *volume)
@@ -244,12 +231,12 @@ uint64_t kmr_ctl_lvm_reserved(const struct kmr_ctl_lvm_volume *volume)
         g_strdup_printf(RESERVATION, volume->group, volume->name);
     struct kmr_ctl_lvm_volume reservation = { 0 };
 
-    kmr_ctl_lvm_find(path, &reservation, NULL);
+    QUIETLY(kmr_ctl_lvm_find(path, &reservation));
     return reservation.bytes;
 }
 
-int kmr_ctl_lvm_reserve(const struct kmr_ctl_lvm_volume *volume, uint64_t bytes,
-                        char **ret_error)
+kmr_err kmr_ctl_lvm_reserve(const struct kmr_ctl_lvm_volume *volume,
+                            uint64_t bytes)
 {
     g_autofree char *path =
         g_strdup_printf(RESERVATION, volume->group, volume->name);
@@ -258,55 +245,53 @@ int kmr_ctl_lvm_reserve(const struct kmr_ctl_lvm_volume *volume, uint64_t bytes,
     int err = 0;
 
     if (reserved != bytes && reserved > 0) {
-        err = lvm(KMR_ARGV("lvremove", "--yes", path), NULL, ret_error);
+        err = lvm(KMR_ARGV("lvremove", "--yes", path), NULL);
     }
     if (reserved != bytes && bytes > 0 && !err) {
         err = lvm(KMR_ARGV("lvcreate", "--yes", "--activate=n", "--zero=n",
                            "--setactivationskip=y", "--size", size, "--name",
                            strrchr(path, '/') + 1, volume->group),
-                  NULL, ret_error);
+                  NULL);
     }
     return err;
 }
 
-int kmr_ctl_lvm_extend(const char *path, uint64_t bytes, char **ret_error)
+kmr_err kmr_ctl_lvm_extend(const char *path, uint64_t bytes)
 {
     g_autofree char *size = g_strdup_printf("%" PRIu64 "b", bytes);
     struct kmr_ctl_lvm_volume volume;
 
     /* If this fails, the group may still have enough other space. */
-    if (kmr_ctl_lvm_find(path, &volume, NULL) == 0) {
-        kmr_ctl_lvm_reserve(&volume, 0, NULL);
+    if (QUIETLY(kmr_ctl_lvm_find(path, &volume)) == 0) {
+        QUIETLY(kmr_ctl_lvm_reserve(&volume, 0));
     }
-    return lvm(KMR_ARGV("lvextend", "--size", size, path), NULL, ret_error);
+    return lvm(KMR_ARGV("lvextend", "--size", size, path), NULL);
 }
 
-int kmr_ctl_lvm_check_snapshots(const struct kmr_ctl_lvm_volume *volume,
-                                char **ret_error)
+kmr_err kmr_ctl_lvm_check_snapshots(const struct kmr_ctl_lvm_volume *volume)
 {
     g_autofree char *select =
         g_strdup_printf("vg_name=\"%s\" && origin=\"%s\" && segtype!=thin",
                         volume->group, volume->name);
     json_auto_t *row = NULL;
-    int err = report("lvs", "lv_name", select, &row, ret_error);
+    int err = report("lvs", "lv_name", select, &row);
 
     return err || !row ? err
-                       : kmr_ctl_error_set(ret_error, -EBUSY,
-                                           "/dev/%s/%s has the snapshot %s",
-                                           volume->group, volume->name,
-                                           kmr_ctl_json_str(row, "lv_name"));
+                       : kmr_ctl_fail(-EBUSY, "/dev/%s/%s has the snapshot %s",
+                                      volume->group, volume->name,
+                                      kmr_ctl_json_str(row, "lv_name"));
 }
 
-int kmr_ctl_lvm_remove(const char *path, char **ret_error)
+kmr_err kmr_ctl_lvm_remove(const char *path)
 {
     struct kmr_ctl_lvm_volume volume;
     g_autofree char *name = NULL;
-    int err = kmr_ctl_lvm_find(path, &volume, ret_error);
+    int err = kmr_ctl_lvm_find(path, &volume);
 
-    if (err || (err = kmr_ctl_lvm_check_snapshots(&volume, ret_error)) ||
-        (err = kmr_ctl_lvm_reserve(&volume, 0, ret_error))) {
+    if (err || (err = kmr_ctl_lvm_check_snapshots(&volume)) ||
+        (err = kmr_ctl_lvm_reserve(&volume, 0))) {
         return err == -ENODEV ? 0 : err;
     }
     name = g_strdup_printf("%s/%s", volume.group, volume.name);
-    return lvm(KMR_ARGV("lvremove", "--yes", name), NULL, ret_error);
+    return lvm(KMR_ARGV("lvremove", "--yes", name), NULL);
 }

@@ -3,12 +3,13 @@
 #define KMR_KEMARICTL_DISK_LVM_H
 
 /*
- * Runs LVM's commands on this node. The functions block. Those with `ret_error`
- * return 0, or else -errno and a message to g_free().
+ * Runs LVM's commands on this node. The functions block, and follow error.h.
  */
 
 #include <stdbool.h>
 #include <stdint.h>
+
+#include "kemarictl/util/error.h"
 
 #define KMR_CTL_LVM_NAME_MAX 128
 
@@ -34,15 +35,15 @@ bool kmr_ctl_lvm_is_volume(const char *path);
  * Describes the volume /dev/GROUP/NAME or /dev/mapper/GROUP-NAME, which need
  * not be active. Returns -ENODEV, without a message, if there is none.
  */
-int kmr_ctl_lvm_find(const char *path, struct kmr_ctl_lvm_volume *ret_volume,
-                     char **ret_error);
+kmr_err kmr_ctl_lvm_find(const char *path,
+                         struct kmr_ctl_lvm_volume *ret_volume);
 
 /*
  * Describes where `volume` takes its blocks from. Returns -ENOTSUP for a pool
  * that would corrupt a replica.
  */
-int kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
-                      struct kmr_ctl_lvm_space *ret_space, char **ret_error);
+kmr_err kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
+                          struct kmr_ctl_lvm_space *ret_space);
 
 /*
  * Creates `volume`, and marks it as blank. `stamp` returns the stamp of a
@@ -53,8 +54,8 @@ int kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
  * as empty for as long as it has its first stamp, and its first resync
  * overwrites each block that differs.
  */
-int kmr_ctl_lvm_create(const struct kmr_ctl_lvm_volume *volume,
-                       uint64_t (*stamp)(const char *path), char **ret_error);
+kmr_err kmr_ctl_lvm_create(const struct kmr_ctl_lvm_volume *volume,
+                           uint64_t (*stamp)(const char *path));
 
 /* Returns true if the device with this stamp is marked as blank. */
 bool kmr_ctl_lvm_is_blank(uint64_t stamp);
@@ -67,20 +68,19 @@ int kmr_ctl_lvm_clear_blank(uint64_t stamp);
  * place of any earlier reservation. They form the inactive volume
  * NAME.kemari-grow. With 0, there is none.
  */
-int kmr_ctl_lvm_reserve(const struct kmr_ctl_lvm_volume *volume, uint64_t bytes,
-                        char **ret_error);
+kmr_err kmr_ctl_lvm_reserve(const struct kmr_ctl_lvm_volume *volume,
+                            uint64_t bytes);
 
 /* Returns the bytes that are set aside for `volume`. */
 uint64_t kmr_ctl_lvm_reserved(const struct kmr_ctl_lvm_volume *volume);
 
 /* Extends the volume `path` to `bytes`, and ends its reservation. */
-int kmr_ctl_lvm_extend(const char *path, uint64_t bytes, char **ret_error);
+kmr_err kmr_ctl_lvm_extend(const char *path, uint64_t bytes);
 
 /* Fails if `volume` has a snapshot that its removal would remove, too. */
-int kmr_ctl_lvm_check_snapshots(const struct kmr_ctl_lvm_volume *volume,
-                                char **ret_error);
+kmr_err kmr_ctl_lvm_check_snapshots(const struct kmr_ctl_lvm_volume *volume);
 
 /* Removes the volume `path`, if it exists, and its reservation. */
-int kmr_ctl_lvm_remove(const char *path, char **ret_error);
+kmr_err kmr_ctl_lvm_remove(const char *path);
 
 #endif

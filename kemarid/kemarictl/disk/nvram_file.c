@@ -76,8 +76,7 @@ static int read_once(int fd, char **ret_image)
     return 0;
 }
 
-int kmr_ctl_nvram_file_read(const char *path, char **ret_image,
-                            char **ret_error)
+kmr_err kmr_ctl_nvram_file_read(const char *path, char **ret_image)
 {
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
     g_autofree char *last = NULL;
@@ -90,7 +89,7 @@ int kmr_ctl_nvram_file_read(const char *path, char **ret_image,
         if (!(err = read_once(fd, &image)) && g_strcmp0(image, last) == 0) {
             /* A boot prefers the file, so it must not fall behind a copy. */
             if (fdatasync(fd) != 0 && errno != EINVAL && errno != EROFS) {
-                return kmr_ctl_error_file("flush", path, -errno, ret_error);
+                return kmr_ctl_error_file("flush", path, -errno);
             }
             *ret_image = g_steal_pointer(&image);
             return 0;
@@ -98,7 +97,7 @@ int kmr_ctl_nvram_file_read(const char *path, char **ret_image,
         g_free(last);
         last = g_steal_pointer(&image);
     }
-    return kmr_ctl_error_file("read", path, err ? err : -EAGAIN, ret_error);
+    return kmr_ctl_error_file("read", path, err ? err : -EAGAIN);
 }
 
 static int replace(int directory, const char *name, const GByteArray *data)
@@ -129,8 +128,7 @@ static int replace(int directory, const char *name, const GByteArray *data)
                : -errno;
 }
 
-int kmr_ctl_nvram_file_write(const char *path, const char *image,
-                             char **ret_error)
+kmr_err kmr_ctl_nvram_file_write(const char *path, const char *image)
 {
     g_autofree char *parent = g_path_get_dirname(path);
     g_autofree char *name = g_path_get_basename(path);
@@ -142,7 +140,7 @@ int kmr_ctl_nvram_file_write(const char *path, const char *image,
                   ? -EFBIG
                   : replace(directory, name, data);
 
-    return err ? kmr_ctl_error_file("write", path, err, ret_error) : 0;
+    return err ? kmr_ctl_error_file("write", path, err) : 0;
 }
 
 char *kmr_ctl_nvram_file_digest(const char *image)

@@ -8,6 +8,8 @@
  * The functions block, and follow util/error.h.
  */
 
+#include "kemarictl/util/error.h"
+
 #define KMR_CTL_NVRAM_MAX_BYTES (4u << 20)
 #define KMR_CTL_NVRAM_MAX_IMAGE (6u << 20) /* characters */
 
@@ -15,12 +17,10 @@
  * Gets the image of the file, to g_free(). Returns -ENOENT if the file is
  * missing or empty, and -EAGAIN if it keeps changing.
  */
-int kmr_ctl_nvram_file_read(const char *path, char **ret_image,
-                            char **ret_error);
+kmr_err kmr_ctl_nvram_file_read(const char *path, char **ret_image);
 
 /* Replaces the file atomically and durably. It keeps its owner. */
-int kmr_ctl_nvram_file_write(const char *path, const char *image,
-                             char **ret_error);
+kmr_err kmr_ctl_nvram_file_write(const char *path, const char *image);
 
 /* Returns the SHA-256 of `image` in hexadecimal, to g_free(). */
 char *kmr_ctl_nvram_file_digest(const char *image);

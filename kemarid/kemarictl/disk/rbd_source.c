@@ -48,31 +48,30 @@ static void append_monitors(GString *name, xmlNode *source)
 }
 
 /* The key goes into an unnamed file, because a command line is public. */
-static int open_key(const xmlNode *secret, int *ret_key, char **ret_error)
+static kmr_err open_key(const xmlNode *secret, int *ret_key)
 {
     g_autofree char *uuid = kmr_xml_text(kmr_xml_find(secret, "@uuid"));
     g_autofree char *key = NULL, *error = NULL;
     int fd;
 
-    if (!uuid || kmr_ctl_program_virsh(KMR_ARGV("secret-get-value", uuid), NULL,
-                                       TIMEOUT_MS, &key, &error) != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EACCES,
+    if (!uuid ||
+        CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV("secret-get-value", uuid),
+                                            NULL, TIMEOUT_MS, &key)) != 0) {
+        return kmr_ctl_fail(
+            -EACCES,
             "the RBD image needs a <secret uuid=> that is not private%s%s",
             error ? ": " : "", error ? error : "");
     }
     fd = memfd_create("ceph-key", MFD_CLOEXEC);
     if (fd < 0 || dprintf(fd, "%s", g_strstrip(key)) < 0) {
-        return kmr_ctl_error_set(ret_error, -EIO,
-                                 "cannot store the Ceph key: %s",
-                                 strerror(errno));
+        return kmr_ctl_fail(-EIO, "cannot store the Ceph key: %s",
+                            strerror(errno));
     }
     *ret_key = fd;
     return 0;
 }
 
-int kmr_ctl_rbd_source(const xmlNode *disk, char **ret_name, int *ret_key,
-                       char **ret_error)
+kmr_err kmr_ctl_rbd_source(const xmlNode *disk, char **ret_name, int *ret_key)
 {
     const xmlNode *secret = kmr_xml_find(disk, ".//auth/secret");
     g_autoptr(GString) name = g_string_new(NULL);
@@ -82,7 +81,7 @@ int kmr_ctl_rbd_source(const xmlNode *disk, char **ret_name, int *ret_key,
     append(name, ":conf=", disk, "source/config/@file");
     append(name, ":id=", disk, ".//auth/@username");
     append_monitors(name, kmr_xml_child(disk, "source"));
-    err = secret ? open_key(secret, ret_key, ret_error) : 0;
+    err = secret ? open_key(secret, ret_key) : 0;
     if (!err) {
         *ret_name = g_strdup(name->str);
     }

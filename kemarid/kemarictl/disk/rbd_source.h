@@ -4,12 +4,13 @@
 
 #include <libxml/tree.h>
 
+#include "kemarictl/util/error.h"
+
 /*
  * Gets a name with which QEMU's tools open the RBD <disk>, and a descriptor of
  * its key if it has one. Its libvirt secret must not be private. Returns 0, or
  * -errno and a message. Free both texts with g_free().
  */
-int kmr_ctl_rbd_source(const xmlNode *disk, char **ret_name, int *ret_key,
-                       char **ret_error);
+kmr_err kmr_ctl_rbd_source(const xmlNode *disk, char **ret_name, int *ret_key);
 
 #endif

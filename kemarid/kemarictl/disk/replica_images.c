@@ -50,12 +50,12 @@
 #define SAMPLES_SPREAD 32
 #define NVRAM_DEFAULT "/var/lib/libvirt/qemu/nvram/%s_VARS.fd"
 
-G_GNUC_PRINTF(2, 3) static bool fail(char *ret_error, const char *format, ...)
+G_GNUC_PRINTF(2, 3) static bool fail(char *ret_why, const char *format, ...)
 {
     va_list args;
 
     va_start(args, format);
-    vsnprintf(ret_error, KMR_IMAGE_WHY_MAX, format, args);
+    vsnprintf(ret_why, KMR_IMAGE_WHY_MAX, format, args);
     va_end(args);
     return false;
 }
@@ -92,7 +92,7 @@ bool kmr_ctl_replica_images_source_path(const xmlNode *node,
 }
 
 /* Adds a disk, and each image of its backing chain as a "base". */
-static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
+static bool add_disk(json_t *list, const xmlNode *disk, char *ret_why)
 {
     char target[64], path[PATH_MAX], format[16];
     unsigned depth = 0;
@@ -100,7 +100,7 @@ static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target, sizeof(target));
     if (!kmr_ctl_replica_images_source_path(disk, path) ||
         kmr_xml_child(disk, "shareable")) {
-        return fail(ret_error,
+        return fail(ret_why,
                     "disk %s: disks=replicated requires a local file or block "
                     "device that is not shareable",
                     target);
@@ -145,13 +145,13 @@ char *kmr_ctl_replica_images_nvram(const struct kmr_domxml *dom)
 
 bool kmr_ctl_replica_images_from_domain(const struct kmr_domxml *dom,
                                         json_t *list,
-                                        char ret_error[KMR_IMAGE_WHY_MAX])
+                                        char ret_why[KMR_IMAGE_WHY_MAX])
 {
     g_autofree char *nvram = kmr_ctl_replica_images_nvram(dom);
 
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
          disk = kmr_domxml_next_writable(dom, disk)) {
-        if (!add_disk(list, disk, ret_error)) {
+        if (!add_disk(list, disk, ret_why)) {
             return false;
         }
     }
@@ -396,7 +396,7 @@ static enum kmr_images classify(const json_t *image, const json_t *before,
 
 /* Validates a disk image, and determines whether it is empty. */
 static bool scan(json_t *image, const json_t *before, bool exclusive,
-                 bool *ret_empty, char *ret_error)
+                 bool *ret_empty, char *ret_why)
 {
     const char *path = kmr_json_string(image, "path");
     bool blank = kmr_ctl_lvm_is_blank(kmr_json_u64(image, "stamp"));
@@ -406,7 +406,7 @@ static bool scan(json_t *image, const json_t *before, bool exclusive,
                           blank || is_unchanged(image, before)
                               ? SCAN_UNCHANGED_TIMEOUT_MS
                               : SCAN_TIMEOUT_MS,
-                          &content, ret_error) != 0) {
+                          &content, ret_why) != 0) {
         return false;
     }
     *ret_empty = blank || content.data == KMR_IMAGE_EMPTY;
@@ -414,7 +414,7 @@ static bool scan(json_t *image, const json_t *before, bool exclusive,
         json_object_set_new(image, "in_use", json_true());
     }
     return !(exclusive && content.in_use) ||
-           fail(ret_error, "%s is in use by another process", path);
+           fail(ret_why, "%s is in use by another process", path);
 }
 
 static bool has_dropped_disk(const json_t *found, json_t *recorded)
@@ -437,7 +437,7 @@ static bool has_dropped_disk(const json_t *found, json_t *recorded)
  */
 bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
                                     bool exclusive, struct kmr_replica *replica,
-                                    char ret_error[KMR_IMAGE_WHY_MAX])
+                                    char ret_why[KMR_IMAGE_WHY_MAX])
 {
     const char *host = g_get_host_name(), *name;
     struct kmr_replica now = { .meta = replica->meta,
@@ -459,14 +459,14 @@ bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
 
         /* Only the NVRAM file may be missing, because libvirt creates it. */
         if (empty && !is_kind(image, "nvram")) {
-            return fail(ret_error,
+            return fail(ret_why,
                         "disk %s: %s: %s; if another node has the data, "
                         "run: kemarictl provision --all",
                         name, path, strerror(errno));
         }
         take_stamp(image, status, exclusive);
         if (is_kind(image, "disk")) {
-            if (!scan(image, before, exclusive, &empty, ret_error)) {
+            if (!scan(image, before, exclusive, &empty, ret_why)) {
                 return false;
             }
             now.has_disks = true;
@@ -488,7 +488,7 @@ bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
         /* The replica gets the most severe state of its images. */
         if (state > now.images) {
             now.images = (uint8_t)state;
-            kmr_text_set(ret_error, KMR_IMAGE_WHY_MAX, path);
+            kmr_text_set(ret_why, KMR_IMAGE_WHY_MAX, path);
         }
         hash = kmr_json_u64(image, "stamp");
         now.stamp = kmr_fnv1a(now.stamp, &hash, sizeof(hash));
@@ -531,7 +531,7 @@ static uint64_t growth_bytes(const char *name, const json_t *image,
 }
 
 bool kmr_ctl_replica_images_fit(json_t *found, const char *sizes,
-                                char ret_error[KMR_IMAGE_WHY_MAX])
+                                char ret_why[KMR_IMAGE_WHY_MAX])
 {
     const char *name, *other_name;
     json_t *image, *other;
@@ -546,7 +546,7 @@ bool kmr_ctl_replica_images_fit(json_t *found, const char *sizes,
         /* A resync would skip this disk, but then count it as up to date. */
         if (json_is_false(json_object_get(image, "empty")) &&
             !strstr(sizes, key)) {
-            return fail(ret_error,
+            return fail(ret_why,
                         "disk %s has data here, and the primary has no such "
                         "disk; the XML files have to name the same disks",
                         name);
@@ -560,7 +560,7 @@ bool kmr_ctl_replica_images_fit(json_t *found, const char *sizes,
         }
         available = (uint64_t)fs.f_bavail * fs.f_frsize;
         if (needed > available) {
-            return fail(ret_error,
+            return fail(ret_why,
                         "disk %s: not enough space for %s: it needs %" PRIu64
                         " MiB more, and "
                         "%" PRIu64 " MiB are free",

@@ -22,7 +22,7 @@
  *   crashed  after a crash: the latest ctime that QEMU can have caused (ns)
  *   moved    if the image had left its path: the latest such mtime (ns)
  *
- * All functions block. One that returns false has put a message in `ret_error`.
+ * All functions block. One that returns false has put a message in `ret_why`.
  *
  * A replica is this node's copy of a VM's disks, and a resync overwrites it
  * with the data of the node that runs the guest. replica_store.c calls these
@@ -59,7 +59,7 @@ bool kmr_ctl_replica_images_source_path(const xmlNode *node,
  */
 bool kmr_ctl_replica_images_from_domain(const struct kmr_domxml *dom,
                                         json_t *list,
-                                        char ret_error[KMR_IMAGE_WHY_MAX]);
+                                        char ret_why[KMR_IMAGE_WHY_MAX]);
 
 /* Returns the path of the UEFI variables of `dom` to g_free(), or NULL. */
 char *kmr_ctl_replica_images_nvram(const struct kmr_domxml *dom);
@@ -90,13 +90,13 @@ void kmr_ctl_replica_images_recover_stamps(json_t *recorded);
 
 /*
  * Stamps `found`, compares it with `recorded`, and fills in `replica` except
- * for `meta` and `defined_vm`. On success, `ret_error` receives the path of a
+ * for `meta` and `defined_vm`. On success, `ret_why` receives the path of a
  * changed image, if any. With `exclusive`, an image that a QEMU has locked is
  * an error.
  */
 bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
                                     bool exclusive, struct kmr_replica *replica,
-                                    char ret_error[KMR_IMAGE_WHY_MAX]);
+                                    char ret_why[KMR_IMAGE_WHY_MAX]);
 
 /*
  * Adds the disks that were removed from the XML to `found`, as "dropped".
@@ -111,7 +111,7 @@ void kmr_ctl_replica_images_keep_dropped(json_t *found, json_t *recorded);
  * `sizes` has ",TARGET=BYTES" for each disk, from kmr_domxml_allocations().
  */
 bool kmr_ctl_replica_images_fit(json_t *found, const char *sizes,
-                                char ret_error[KMR_IMAGE_WHY_MAX]);
+                                char ret_why[KMR_IMAGE_WHY_MAX]);
 
 /* Returns the stamp that the image `path` has now. */
 uint64_t kmr_ctl_replica_images_stamp(const char *path);

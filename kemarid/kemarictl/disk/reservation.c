@@ -13,15 +13,14 @@
 #define MULTIPATHD_TIMEOUT_MS 3000u
 #define WHY_MAX 256
 
-int kmr_ctl_reservation_disks(const char *xml, GStrv *ret_disks,
-                              char **ret_error)
+kmr_err kmr_ctl_reservation_disks(const char *xml, GStrv *ret_disks)
 {
     g_autofree char *list = NULL;
     char why[WHY_MAX];
     int err = kmr_domxml_reservable(xml, &list, why, sizeof(why));
 
     if (err) {
-        return kmr_ctl_error_set(ret_error, err, "%s", why);
+        return kmr_ctl_fail(err, "%s", why);
     }
     *ret_disks = g_strsplit(g_strchomp(list), "\n", -1);
     return 0;
@@ -33,27 +32,27 @@ bool kmr_ctl_reservation_has_multipath_key(const char *disk)
     const char *name = device ? strrchr(device, '/') + 1 : "";
 
     return g_str_has_prefix(name, "dm-") &&
-           kmr_ctl_program_run(KMR_ARGV("multipathd", "getprkey", "map", name),
-                               NULL, MULTIPATHD_TIMEOUT_MS, &key, NULL) == 0 &&
+           QUIETLY(kmr_ctl_program_run(KMR_ARGV("multipathd", "getprkey", "map",
+                                                name),
+                                       NULL, MULTIPATHD_TIMEOUT_MS, &key)) ==
+               0 &&
            g_str_has_prefix(key, "0x");
 }
 
-int kmr_ctl_reservation_run(const char *action, const char *xml,
-                            char **ret_error)
+kmr_err kmr_ctl_reservation_run(const char *action, const char *xml)
 {
     g_auto(GStrv) disks = NULL;
-    int err = kmr_ctl_reservation_disks(xml, &disks, ret_error);
+    int err = kmr_ctl_reservation_disks(xml, &disks);
 
     for (char **disk = disks; !err && *disk; disk++) {
         if (strcmp(action, "show") == 0 &&
             kmr_ctl_reservation_has_multipath_key(*disk)) {
-            return kmr_ctl_error_set(
-                ret_error, -EBUSY,
-                "multipathd could undo the fencing of %s; %s", *disk,
-                KMR_CTL_RESERVATION_KEY_ADVICE);
+            return kmr_ctl_fail(-EBUSY,
+                                "multipathd could undo the fencing of %s; %s",
+                                *disk, KMR_CTL_RESERVATION_KEY_ADVICE);
         }
         if (kmr_ctl_program_run(KMR_ARGV("kemari-reserve", action, *disk), NULL,
-                                RESERVE_TIMEOUT_MS, NULL, ret_error) != 0) {
+                                RESERVE_TIMEOUT_MS, NULL) != 0) {
             return -EIO;
         }
     }

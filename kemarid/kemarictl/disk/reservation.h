@@ -6,13 +6,14 @@
 
 #include <glib.h>
 
+#include "kemarictl/util/error.h"
+
 #define KMR_CTL_RESERVATION_KEY_ADVICE                          \
     "remove its reservation_key from multipath.conf, and run: " \
     "multipathd reconfigure"
 
 /* Gets the names of the domain's disks for kemari-reserve. Follows error.h. */
-int kmr_ctl_reservation_disks(const char *xml, GStrv *ret_disks,
-                              char **ret_error);
+kmr_err kmr_ctl_reservation_disks(const char *xml, GStrv *ret_disks);
 
 /*
  * Returns true if multipathd has a key for `disk`. It would register each path
@@ -25,7 +26,6 @@ bool kmr_ctl_reservation_has_multipath_key(const char *disk);
  * disk of the domain `xml`. Both fail for a disk that cannot be reserved. The
  * call blocks, and follows error.h.
  */
-int kmr_ctl_reservation_run(const char *action, const char *xml,
-                            char **ret_error);
+kmr_err kmr_ctl_reservation_run(const char *action, const char *xml);
 
 #endif

@@ -76,21 +76,21 @@ static struct kmr_ctl_chain raw_view(const struct kmr_ctl_restore_image *image)
 }
 
 /* Opens the present image, and reads its size. A file may be lost. */
-static int open_present(struct kmr_ctl_restore_image *image,
-                        const xmlNode *disk, bool replicated, char **ret_error)
+static kmr_err open_present(struct kmr_ctl_restore_image *image,
+                            const xmlNode *disk, bool replicated)
 {
     const char *format = kmr_ctl_chain_format(disk);
     g_autofree char *error = NULL;
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image present;
-    int err = kmr_ctl_chain_open_top(disk, &image->result, &error);
+    int err = CATCH(&error, kmr_ctl_chain_open_top(disk, &image->result));
 
     if (err == -ENOENT && kmr_xml_find(disk, "source[@file]")) {
         image->result = kmr_ctl_chain_new(-1, image->path, format);
         return 0;
     }
     if (err) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error);
+        return kmr_ctl_fail(err, "%s", error);
     }
     image->in_place = !replicated || is_device(image);
     if (is_remote(image)) {
@@ -109,8 +109,7 @@ static int open_present(struct kmr_ctl_restore_image *image,
     return 0;
 }
 
-static int check_device(const struct kmr_ctl_restore_image *image,
-                        char **ret_error)
+static kmr_err check_device(const struct kmr_ctl_restore_image *image)
 {
     const struct kmr_ctl_chain device = raw_view(image);
     char why[KMR_IMAGE_WHY_MAX];
@@ -119,62 +118,57 @@ static int check_device(const struct kmr_ctl_restore_image *image,
 
     /* The running QEMU has locked a local device against the tools. */
     if (is_remote(image)) {
-        err = kmr_ctl_disk_copy_size(KMR_CTL_DISK(&device), &room.virtual_bytes,
-                                     ret_error);
+        err =
+            kmr_ctl_disk_copy_size(KMR_CTL_DISK(&device), &room.virtual_bytes);
     } else if ((err = kmr_image_inspect(image->path, "raw", 0, &room, why))) {
-        kmr_ctl_error_set(ret_error, err, "%s", why);
+        err = kmr_ctl_fail(err, "%s", why);
     }
     if (!err && room.virtual_bytes < image->bytes) {
-        return kmr_ctl_error_set(ret_error, -ENOSPC,
-                                 "disk %s needs %" PRIu64
-                                 " bytes, but %s has only %" PRIu64
-                                 "; enlarge it",
-                                 image->target, image->bytes, image->path,
-                                 room.virtual_bytes);
+        return kmr_ctl_fail(-ENOSPC,
+                            "disk %s needs %" PRIu64
+                            " bytes, but %s has only %" PRIu64 "; enlarge it",
+                            image->target, image->bytes, image->path,
+                            room.virtual_bytes);
     }
     return err;
 }
 
-static int open_base(struct kmr_ctl_restore_image *image, const xmlNode *disk,
-                     char **ret_error)
+static kmr_err open_base(struct kmr_ctl_restore_image *image,
+                         const xmlNode *disk)
 {
     g_autofree char *error = NULL;
-    int err = kmr_ctl_chain_open(kmr_xml_child(disk, "backingStore"),
-                                 &image->result->backing, &error);
+    int err =
+        CATCH(&error, kmr_ctl_chain_open(kmr_xml_child(disk, "backingStore"),
+                                         &image->result->backing));
 
-    return err ? kmr_ctl_error_set(
-                     ret_error, err,
+    return err ? kmr_ctl_fail(
+                     err,
                      "%s; put this base image back, or undefine the VM and "
                      "use `kemarictl recover`, which needs none",
                      error)
                : 0;
 }
 
-static int inspect(struct kmr_ctl_restore_image *image, const xmlNode *disk,
-                   bool replicated, const char *backup, char **ret_error)
+static kmr_err inspect(struct kmr_ctl_restore_image *image, const xmlNode *disk,
+                       bool replicated, const char *backup)
 {
-    int err;
-
     if (!image->path) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOTSUP,
+        return kmr_ctl_fail(
+            -ENOTSUP,
             "disk %s is not a file, a block device, an NBD export or an RBD "
             "image",
             image->target);
     }
-    if ((err = kmr_ctl_backup_store_chain(backup, image->target, &image->source,
-                                          &image->bytes, ret_error)) ||
-        (err = open_present(image, disk, replicated, ret_error)) ||
-        (err = open_base(image, disk, ret_error))) {
-        return err;
-    }
-    return is_device(image) ? check_device(image, ret_error) : 0;
+    TRY(kmr_ctl_backup_store_chain(backup, image->target, &image->source,
+                                   &image->bytes));
+    TRY(open_present(image, disk, replicated));
+    TRY(open_base(image, disk));
+    return is_device(image) ? check_device(image) : 0;
 }
 
-int kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
-                               const char *backup,
-                               struct kmr_ctl_restore_image **ret_image,
-                               char **ret_error)
+kmr_err kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
+                                   const char *backup,
+                                   struct kmr_ctl_restore_image **ret_image)
 {
     struct kmr_ctl_restore_image *image =
         g_new0(struct kmr_ctl_restore_image, 1);
@@ -184,7 +178,7 @@ int kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", image->target,
                  sizeof(image->target));
     image->file = g_strconcat(image->target, KMR_CTL_BACKUP_IMAGE_SUFFIX, NULL);
-    if ((err = inspect(image, disk, replicated, backup, ret_error))) {
+    if ((err = inspect(image, disk, replicated, backup))) {
         kmr_ctl_restore_image_free(image);
         return err;
     }
@@ -225,8 +219,7 @@ bool kmr_ctl_restore_image_is_usable(const struct kmr_ctl_restore_image *image)
     return image->usable;
 }
 
-int kmr_ctl_restore_image_check(const struct kmr_ctl_restore_image *image,
-                                char **ret_error)
+kmr_err kmr_ctl_restore_image_check(const struct kmr_ctl_restore_image *image)
 {
     uint64_t bytes;
     int err;
@@ -234,51 +227,44 @@ int kmr_ctl_restore_image_check(const struct kmr_ctl_restore_image *image,
     if (image->variables) {
         return 0;
     }
-    if ((err = kmr_ctl_image_tool_check(image->result, ret_error)) ||
-        (err = kmr_ctl_disk_copy_size(KMR_CTL_DISK(image->result), &bytes,
-                                      ret_error))) {
-        return kmr_ctl_error_prefix(ret_error, err, "%s: ", image->path);
+    if ((err = kmr_ctl_image_tool_check(image->result)) ||
+        (err = kmr_ctl_disk_copy_size(KMR_CTL_DISK(image->result), &bytes))) {
+        return kmr_ctl_error_prefix(err, "%s: ", image->path);
     }
     return bytes >= image->bytes
                ? 0
-               : kmr_ctl_error_set(ret_error, -ENOSPC,
-                                   "%s is smaller than its backup",
-                                   image->path);
+               : kmr_ctl_fail(-ENOSPC, "%s is smaller than its backup",
+                              image->path);
 }
 
 /* An overlay on the backup ends up with exactly the blocks that differ. */
-int kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
-                                  const char *path, const char *parent,
-                                  uint64_t *bytes, char **ret_error)
+kmr_err kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
+                                      const char *path, const char *parent,
+                                      uint64_t *bytes)
 {
     g_autofree char *label =
         g_strconcat("comparing ", image->target, " for the undo point", NULL);
     g_autofree char *name = g_build_filename(path, image->file, NULL);
     g_autofree char *link = g_build_filename("..", parent, image->file, NULL);
-    KMR_CTL_FD_AUTO int fd =
-        kmr_ctl_root_dir_create(path, image->file, ret_error);
+    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, image->file);
     const struct kmr_ctl_disk present = { .chain = image->result };
     struct kmr_ctl_chain below, overlay = {
         .name = name, .format = "qcow2", .fd = fd, .backing = &below
     };
     uint64_t size, differing;
-    int err;
 
     if (fd < 0) {
         return fd;
     }
     if (image->variables) {
-        return kmr_ctl_disk_copy_nvram(image->path, fd, ret_error);
+        return kmr_ctl_disk_copy_nvram(image->path, fd);
     }
     below = *image->source;
     below.name = link;
-    if ((err = kmr_ctl_disk_copy_size(&present, &size, ret_error)) ||
-        (err = kmr_ctl_image_tool_create(&overlay, size, ret_error)) ||
-        (err = kmr_ctl_disk_copy_noting(&present, &overlay, label,
-                                        &image->differences, &differing,
-                                        ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_disk_copy_size(&present, &size));
+    TRY(kmr_ctl_image_tool_create(&overlay, size));
+    TRY(kmr_ctl_disk_copy_noting(&present, &overlay, label, &image->differences,
+                                 &differing));
     *bytes += differing;
     return 0;
 }
@@ -289,8 +275,7 @@ void kmr_ctl_restore_image_roll_back(struct kmr_ctl_restore_image *image)
 }
 
 /* Only a sparse file grows, but then the rollback must not fail halfway. */
-static int check_growth(const struct kmr_ctl_restore_image *image,
-                        char **ret_error)
+static kmr_err check_growth(const struct kmr_ctl_restore_image *image)
 {
     uint64_t bytes = 0;
 
@@ -302,119 +287,109 @@ static int check_growth(const struct kmr_ctl_restore_image *image,
         bytes += range.end - range.start;
     }
     return kmr_ctl_free_space_check(KMR_CTL_FD_PATH(image->result->fd),
-                                    image->path, bytes, ret_error);
+                                    image->path, bytes);
 }
 
-static int write_differences(const struct kmr_ctl_restore_image *image,
-                             char **ret_error)
+static kmr_err write_differences(const struct kmr_ctl_restore_image *image)
 {
     g_autofree char *label = g_strconcat("rolling back ", image->target, NULL);
     const struct kmr_ctl_disk backup = { .chain = image->source,
                                          .ranges = image->differences };
 
-    return kmr_ctl_disk_copy(&backup, image->result, label, ret_error);
+    return kmr_ctl_disk_copy(&backup, image->result, label);
 }
 
 /* ---- A new image ---- */
 
-static int write_disk(const struct kmr_ctl_restore_image *image,
-                      char **ret_error)
+static kmr_err write_disk(const struct kmr_ctl_restore_image *image)
 {
     g_autofree char *label = g_strconcat("unpacking ", image->target, NULL);
     g_autofree char *error = NULL;
     int err = 0;
 
     if (!is_device(image) || strcmp(image->result->format, "raw") != 0) {
-        err = kmr_ctl_image_tool_create(image->result, image->bytes, &error);
+        err = CATCH(&error,
+                    kmr_ctl_image_tool_create(image->result, image->bytes));
     }
     err = err ? err
-              : kmr_ctl_disk_copy(KMR_CTL_DISK(image->source), image->result,
-                                  label, &error);
-    return err ? kmr_ctl_error_set(ret_error, err,
-                                   "cannot unpack the new %s: %s", image->path,
-                                   error)
+              : CATCH(&error, kmr_ctl_disk_copy(KMR_CTL_DISK(image->source),
+                                                image->result, label));
+    return err ? kmr_ctl_fail(err, "cannot unpack the new %s: %s", image->path,
+                              error)
                : 0;
 }
 
 /*
  * Checks that the data fits into the resulting file, in place of its content.
  */
-static int check_space(const struct kmr_ctl_restore_image *image,
-                       char **ret_error)
+static kmr_err check_space(const struct kmr_ctl_restore_image *image)
 {
     uint64_t needed;
     struct stat old;
-    int err = kmr_ctl_image_tool_measure(image->source, &needed, ret_error);
+    int err = kmr_ctl_image_tool_measure(image->source, &needed);
 
     if (err || fstat(image->result->fd, &old) != 0) {
         return err;
     }
     needed -= MIN(needed, (uint64_t)old.st_blocks * S_BLKSIZE);
     return kmr_ctl_free_space_check(KMR_CTL_FD_PATH(image->result->fd),
-                                    image->path, needed, ret_error);
+                                    image->path, needed);
 }
 
 /* Makes the result a new file beside the old one. */
-static int create_beside(struct kmr_ctl_restore_image *image, char **ret_error)
+static kmr_err create_beside(struct kmr_ctl_restore_image *image)
 {
     g_autofree char *parent = g_path_get_dirname(image->path);
     struct kmr_ctl_chain *file = image->result;
 
     image->directory = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
     if (image->directory < 0) {
-        return kmr_ctl_error_file("open", parent, image->directory, ret_error);
+        return kmr_ctl_error_file("open", parent, image->directory);
     }
     image->name = g_path_get_basename(image->path);
     image->unpacked = g_strconcat(image->name, UNPACKED_SUFFIX, NULL);
     kmr_ctl_fd_close(&file->fd);
     file->direct = false;
     file->fd = kmr_image_create_file(image->directory, image->unpacked);
-    return file->fd < 0 ? kmr_ctl_error_file("create a file in", parent, -errno,
-                                             ret_error)
+    return file->fd < 0 ? kmr_ctl_error_file("create a file in", parent, -errno)
                         : 0;
 }
 
-static int fill_file(const struct kmr_ctl_restore_image *image,
-                     char **ret_error)
+static kmr_err fill_file(const struct kmr_ctl_restore_image *image)
 {
-    int fd = image->result->fd, err;
+    int fd = image->result->fd;
     struct stat old;
 
     if (image->variables) {
-        return kmr_ctl_disk_copy_nvram(image->variables, fd, ret_error);
+        return kmr_ctl_disk_copy_nvram(image->variables, fd);
     }
-    if ((err = check_space(image, ret_error)) ||
-        (err = write_disk(image, ret_error))) {
-        return err;
-    }
+    TRY(check_space(image));
+    TRY(write_disk(image));
     if (fstatat(image->directory, image->name, &old, AT_SYMLINK_NOFOLLOW) ==
             0 &&
         S_ISREG(old.st_mode) &&
         (fchown(fd, old.st_uid, old.st_gid) != 0 ||
          fchmod(fd, old.st_mode & 0666) != 0)) {
         return kmr_ctl_error_file("set the owner of the new", image->path,
-                                  -errno, ret_error);
+                                  -errno);
     }
     return 0;
 }
 
-int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
-                                 char **ret_error)
+kmr_err kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image)
 {
-    int err;
-
     if (image->rolls_back && !image->variables) {
-        return check_growth(image, ret_error);
+        return check_growth(image);
     }
     if (image->in_place) {
-        return is_device(image) ? 0 : check_space(image, ret_error);
+        return is_device(image) ? 0 : check_space(image);
     }
-    err = create_beside(image, ret_error);
-    return err ? err : fill_file(image, ret_error);
+    TRY(create_beside(image));
+    return fill_file(image);
 }
 
-static int save_disk(const struct kmr_ctl_restore_image *image,
-                     const char *store, const char *suffix, char **ret_error)
+static kmr_err save_disk(const struct kmr_ctl_restore_image *image,
+                         const char *store, const char *suffix)
 {
     g_autofree char *label = g_strconcat("saving ", image->path, NULL);
     g_autofree char *partial =
@@ -423,18 +398,16 @@ static int save_disk(const struct kmr_ctl_restore_image *image,
                                             image->result->format, suffix);
     g_autofree char *path = g_build_filename(store, kept, NULL);
     const struct kmr_ctl_chain disk = raw_view(image);
-    int fd = kmr_ctl_root_dir_create(store, partial, ret_error), err;
+    int fd = kmr_ctl_root_dir_create(store, partial), err;
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *file =
         kmr_ctl_chain_new(fd, path, "raw");
     uint64_t bytes;
 
     if ((err = MIN(fd, 0)) ||
-        (err =
-             kmr_ctl_disk_copy_size(KMR_CTL_DISK(&disk), &bytes, ret_error)) ||
-        (err = kmr_ctl_image_tool_create(file, bytes, ret_error)) ||
-        (err =
-             kmr_ctl_disk_copy(KMR_CTL_DISK(&disk), file, label, ret_error)) ||
-        (err = kmr_ctl_root_dir_rename(store, partial, kept, ret_error))) {
+        (err = kmr_ctl_disk_copy_size(KMR_CTL_DISK(&disk), &bytes)) ||
+        (err = kmr_ctl_image_tool_create(file, bytes)) ||
+        (err = kmr_ctl_disk_copy(KMR_CTL_DISK(&disk), file, label)) ||
+        (err = kmr_ctl_root_dir_rename(store, partial, kept))) {
         kmr_ctl_root_dir_remove(store, partial);
         return err;
     }
@@ -442,9 +415,8 @@ static int save_disk(const struct kmr_ctl_restore_image *image,
     return 0;
 }
 
-int kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
-                               const char *store, const char *suffix,
-                               char **ret_error)
+kmr_err kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
+                                   const char *store, const char *suffix)
 {
     int err;
 
@@ -453,16 +425,15 @@ int kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
         return 0;
     }
     /* The saved copy may have taken the room that the new data needs. */
-    err = save_disk(image, store, suffix, ret_error);
-    return err || is_device(image) ? err : check_space(image, ret_error);
+    err = save_disk(image, store, suffix);
+    return err || is_device(image) ? err : check_space(image);
 }
 
 /*
  * With a link, the path has a complete image at all times. The link must not
  * exist while the VM may still boot, or the guest would write to the kept file.
  */
-static int link_old_file(const struct kmr_ctl_restore_image *image,
-                         char **ret_error)
+static kmr_err link_old_file(const struct kmr_ctl_restore_image *image)
 {
     g_autofree char *kept = g_strconcat(image->name, image->suffix, NULL);
     int dir = image->directory;
@@ -470,30 +441,29 @@ static int link_old_file(const struct kmr_ctl_restore_image *image,
     if (linkat(dir, image->name, dir, kept, 0) != 0 || fsync(dir) != 0) {
         return errno == ENOENT
                    ? 0
-                   : kmr_ctl_error_file("keep", image->path, -errno, ret_error);
+                   : kmr_ctl_error_file("keep", image->path, -errno);
     }
     printf("the old data is kept in %s%s\n", image->path, image->suffix);
     return 0;
 }
 
-int kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image,
-                                  char **ret_error)
+kmr_err kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image)
 {
     int dir = image->directory, err;
 
     printf("replacing %s\n", image->path);
     if (image->rolls_back && !image->variables) {
-        return write_differences(image, ret_error);
+        return write_differences(image);
     }
     if (image->in_place) {
-        return write_disk(image, ret_error);
+        return write_disk(image);
     }
-    if (!image->rolls_back && (err = link_old_file(image, ret_error))) {
+    if (!image->rolls_back && (err = link_old_file(image))) {
         return err;
     }
     if (renameat(dir, image->unpacked, dir, image->name) != 0 ||
         fsync(dir) != 0) {
-        return kmr_ctl_error_file("replace", image->path, -errno, ret_error);
+        return kmr_ctl_error_file("replace", image->path, -errno);
     }
     return 0;
 }

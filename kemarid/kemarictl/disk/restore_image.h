@@ -15,13 +15,14 @@
  * its inode: NFS clients cache names, so after a rename another node could boot
  * the old file.
  *
- * The functions block and print their progress. They return 0, or else a
- * message to g_free() in `ret_error` and a value that is not 0.
+ * The functions block and print their progress. They follow error.h.
  */
 
 #include <stdint.h>
 
 #include <libxml/tree.h>
+
+#include "kemarictl/util/error.h"
 
 struct kmr_ctl_restore_image;
 
@@ -29,10 +30,9 @@ struct kmr_ctl_restore_image;
  * Checks that the backup in the directory `backup` can replace the <disk>
  * element `disk`. This changes nothing.
  */
-int kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
-                               const char *backup,
-                               struct kmr_ctl_restore_image **ret_image,
-                               char **ret_error);
+kmr_err kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
+                                   const char *backup,
+                                   struct kmr_ctl_restore_image **ret_image);
 
 /* Returns the plan to replace the UEFI variables in `path` with `source`. */
 struct kmr_ctl_restore_image *kmr_ctl_restore_image_nvram(const char *path,
@@ -50,16 +50,15 @@ const char *kmr_ctl_restore_image_file(
 bool kmr_ctl_restore_image_is_usable(const struct kmr_ctl_restore_image *image);
 
 /* Checks the whole image of the stopped guest for that. */
-int kmr_ctl_restore_image_check(const struct kmr_ctl_restore_image *image,
-                                char **ret_error);
+kmr_err kmr_ctl_restore_image_check(const struct kmr_ctl_restore_image *image);
 
 /*
  * Adds what the backup would overwrite to the incomplete undo point `path`, and
  * its size to `bytes`. `parent` is the backup's name.
  */
-int kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
-                                  const char *path, const char *parent,
-                                  uint64_t *bytes, char **ret_error);
+kmr_err kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
+                                      const char *path, const char *parent,
+                                      uint64_t *bytes);
 
 /*
  * Tells the next three steps that a complete undo point has the old content, so
@@ -68,21 +67,19 @@ int kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
 void kmr_ctl_restore_image_roll_back(struct kmr_ctl_restore_image *image);
 
 /* Prepares the new image, which is possible while the guest runs. */
-int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
-                                 char **ret_error);
+kmr_err kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image);
 
 /*
  * Keeps the stopped guest's data under a name that ends with `suffix`: beside a
  * replica's file, or else in the directory `store`. The disk is not changed,
  * so a replica's file gets that name only when it is replaced.
  */
-int kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
-                               const char *store, const char *suffix,
-                               char **ret_error);
+kmr_err kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
+                                   const char *store, const char *suffix);
 
 /* Puts the backup's data in place. */
-int kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image,
-                                  char **ret_error);
+kmr_err kmr_ctl_restore_image_replace(
+    const struct kmr_ctl_restore_image *image);
 
 /* Frees an image, and removes its unpacked file if that was not used. */
 void kmr_ctl_restore_image_free(void *image);

@@ -22,7 +22,7 @@
 #define STATE_MAX_BYTES (512 << 10)
 
 /* swtpm's user owns the directory, so its symbolic links are not followed. */
-static int read_file(const char *path, GBytes **ret_state, char **ret_error)
+static kmr_err read_file(const char *path, GBytes **ret_state)
 {
     g_autofree char *data = g_malloc(STATE_MAX_BYTES);
     int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
@@ -33,15 +33,14 @@ static int read_file(const char *path, GBytes **ret_state, char **ret_error)
         close(fd);
     }
     if (err && err != -ENOENT) {
-        return kmr_ctl_error_set(ret_error, err, "cannot read %s: %s", path,
-                                 strerror(-err));
+        return kmr_ctl_fail(err, "cannot read %s: %s", path, strerror(-err));
     }
     *ret_state = err ? NULL : g_bytes_new(data, (size_t)len);
     return 0;
 }
 
 /* libvirt gives the file and its directory to swtpm's user at each start. */
-static int write_file(const char *path, GBytes *state, char **ret_error)
+static kmr_err write_file(const char *path, GBytes *state)
 {
     g_autofree char *directory = g_path_get_dirname(path);
     g_autofree char *name = g_strdup(path);
@@ -57,49 +56,48 @@ static int write_file(const char *path, GBytes *state, char **ret_error)
                                   G_FILE_SET_CONTENTS_CONSISTENT |
                                       G_FILE_SET_CONTENTS_DURABLE,
                                   0600, &error)) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
+        return kmr_ctl_fail(-EIO, "%s", error->message);
     }
     /* Each of the directories may be new. */
     while (!err && g_str_has_prefix(name, KMR_SWTPM_DIR)) {
         *strrchr(name, '/') = '\0';
         err = kmr_file_sync(name);
     }
-    return err ? kmr_ctl_error_set(ret_error, err, "cannot flush %s: %s", name,
-                                   strerror(-err))
+    return err ? kmr_ctl_fail(err, "cannot flush %s: %s", name, strerror(-err))
                : 0;
 }
 
-int kmr_ctl_swtpm_read(const char *uuid, GBytes **ret_state, char **ret_error)
+kmr_err kmr_ctl_swtpm_read(const char *uuid, GBytes **ret_state)
 {
     g_autofree char *path = g_strdup_printf(STATE_FILE, uuid);
     g_autofree char *spare = g_strdup_printf(SPARE_FILE, uuid);
-    int err = read_file(path, ret_state, ret_error);
+    int err = read_file(path, ret_state);
 
-    return err || *ret_state ? err : read_file(spare, ret_state, ret_error);
+    return err || *ret_state ? err : read_file(spare, ret_state);
 }
 
-int kmr_ctl_swtpm_write(const char *uuid, GBytes *state, char **ret_error)
+kmr_err kmr_ctl_swtpm_write(const char *uuid, GBytes *state)
 {
     g_autofree char *path = g_strdup_printf(STATE_FILE, uuid);
 
-    return write_file(path, state, ret_error);
+    return write_file(path, state);
 }
 
-int kmr_ctl_swtpm_make_spare(const char *uuid, char **ret_error)
+kmr_err kmr_ctl_swtpm_make_spare(const char *uuid)
 {
     g_autofree char *spare = g_strdup_printf(SPARE_FILE, uuid);
     g_autoptr(GBytes) state = NULL;
-    int err = kmr_ctl_swtpm_read(uuid, &state, ret_error);
+    int err = kmr_ctl_swtpm_read(uuid, &state);
 
-    return state ? write_file(spare, state, ret_error) : err;
+    return state ? write_file(spare, state) : err;
 }
 
-int kmr_ctl_swtpm_recover(const char *uuid, char **ret_error)
+kmr_err kmr_ctl_swtpm_recover(const char *uuid)
 {
     g_autoptr(GBytes) state = NULL;
-    int err = kmr_ctl_swtpm_read(uuid, &state, ret_error);
+    int err = kmr_ctl_swtpm_read(uuid, &state);
 
-    return state ? kmr_ctl_swtpm_write(uuid, state, ret_error) : err;
+    return state ? kmr_ctl_swtpm_write(uuid, state) : err;
 }
 
 void kmr_ctl_swtpm_remove_spare(const char *uuid)
@@ -118,20 +116,19 @@ static char *read_mark(const char *uuid)
     return g_file_get_contents(path, &mark, NULL, NULL) ? mark : g_strdup("");
 }
 
-static int write_mark(const char *uuid, const char *mark, char **ret_error)
+static kmr_err write_mark(const char *uuid, const char *mark)
 {
     g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
     g_autoptr(GBytes) bytes = g_bytes_new(mark, strlen(mark));
 
-    return write_file(path, bytes, ret_error);
+    return write_file(path, bytes);
 }
 
-int kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm,
-                              char **ret_error)
+kmr_err kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm)
 {
     g_autofree char *in_use = g_strconcat(IN_USE, vm, NULL);
 
-    return write_mark(uuid, in_use, ret_error);
+    return write_mark(uuid, in_use);
 }
 
 void kmr_ctl_swtpm_end_cache(const char *vm)
@@ -145,30 +142,29 @@ void kmr_ctl_swtpm_end_cache(const char *vm)
         g_autoptr(GBytes) state = NULL;
 
         if (strcmp(mark, in_use) == 0 &&
-            kmr_ctl_swtpm_read(uuid, &state, NULL) == 0 && state) {
+            QUIETLY(kmr_ctl_swtpm_read(uuid, &state)) == 0 && state) {
             digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
-            write_mark(uuid, digest, NULL);
+            QUIETLY(write_mark(uuid, digest));
         }
     }
 }
 
-int kmr_ctl_swtpm_remove_mark(const char *uuid, char **ret_error)
+kmr_err kmr_ctl_swtpm_remove_mark(const char *uuid)
 {
     g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
 
     return unlink(path) == 0 || errno == ENOENT
                ? 0
-               : kmr_ctl_error_set(ret_error, -EIO, "cannot delete %s: %s",
-                                   path, strerror(errno));
+               : kmr_ctl_fail(-EIO, "cannot delete %s: %s", path,
+                              strerror(errno));
 }
 
-int kmr_ctl_swtpm_keep_original(const char *uuid, char **ret_error)
+kmr_err kmr_ctl_swtpm_keep_original(const char *uuid)
 {
     g_autofree char *mark = read_mark(uuid), *digest = NULL, *kept = NULL;
     g_autoptr(GBytes) state = NULL;
-    int err = g_str_has_prefix(mark, IN_USE)
-                  ? 0
-                  : kmr_ctl_swtpm_read(uuid, &state, ret_error);
+    int err =
+        g_str_has_prefix(mark, IN_USE) ? 0 : kmr_ctl_swtpm_read(uuid, &state);
 
     if (!state) {
         return err;
@@ -178,7 +174,7 @@ int kmr_ctl_swtpm_keep_original(const char *uuid, char **ret_error)
         return 0;
     }
     kept = g_strdup_printf(KEPT_FILE, uuid, digest);
-    err = write_file(kept, state, ret_error);
+    err = write_file(kept, state);
     if (!err) {
         printf("the TPM state image replaces the state that libvirt "
                "had on this node, which is kept in %s\n",

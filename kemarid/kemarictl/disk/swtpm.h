@@ -11,23 +11,24 @@
 
 #include <glib.h>
 
+#include "kemarictl/util/error.h"
+
 /* Gets the file's content, or else its spare copy's, or else NULL. */
-int kmr_ctl_swtpm_read(const char *uuid, GBytes **ret_state, char **ret_error);
+kmr_err kmr_ctl_swtpm_read(const char *uuid, GBytes **ret_state);
 
 /* Replaces the file durably. swtpm must not be running. */
-int kmr_ctl_swtpm_write(const char *uuid, GBytes *state, char **ret_error);
+kmr_err kmr_ctl_swtpm_write(const char *uuid, GBytes *state);
 
 /* Makes a spare copy of the file, if any, which libvirt does not delete. */
-int kmr_ctl_swtpm_make_spare(const char *uuid, char **ret_error);
+kmr_err kmr_ctl_swtpm_make_spare(const char *uuid);
 
 /* Replaces a deleted file by its spare copy, if any. */
-int kmr_ctl_swtpm_recover(const char *uuid, char **ret_error);
+kmr_err kmr_ctl_swtpm_recover(const char *uuid);
 
 void kmr_ctl_swtpm_remove_spare(const char *uuid);
 
 /* Marks the file as a cache of the TPM state image of `vm`. */
-int kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm,
-                              char **ret_error);
+kmr_err kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm);
 
 /*
  * Limits that mark to the file's present content, because `vm` has stopped on
@@ -35,10 +36,10 @@ int kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm,
  */
 void kmr_ctl_swtpm_end_cache(const char *vm);
 
-int kmr_ctl_swtpm_remove_mark(const char *uuid, char **ret_error);
+kmr_err kmr_ctl_swtpm_remove_mark(const char *uuid);
 
 /* Makes a lasting copy of a file that is not a cache, and prints its path. */
-int kmr_ctl_swtpm_keep_original(const char *uuid, char **ret_error);
+kmr_err kmr_ctl_swtpm_keep_original(const char *uuid);
 
 /*
  * Converts a blob of swtpm's CMD_GET_STATEBLOB to the content of the file.

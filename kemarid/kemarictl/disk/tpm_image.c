@@ -9,7 +9,6 @@
 
 #include <gnutls/crypto.h>
 
-#include "common/format.h"
 #include "common/safepath.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
@@ -17,6 +16,7 @@
 #include "kemarictl/disk/swtpm.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/format.h"
 
 #define MAGIC_PREFIX "QEMUTPM"
 #define FORMAT_VERSION 1
@@ -52,7 +52,7 @@ static guint64 sequence_of(const struct slot *slot)
 }
 
 /* A slot of a later format must not pass as torn: the other one is older. */
-static int check_format(const struct slot *slot, char **ret_error)
+static kmr_err check_format(const struct slot *slot)
 {
     const char version[] = { slot->magic[strlen(MAGIC_PREFIX)], '\0' };
 
@@ -60,8 +60,8 @@ static int check_format(const struct slot *slot, char **ret_error)
         version[0] == '\0') {
         return 0;
     }
-    return kmr_format_check("the TPM state in disk " KMR_DOMXML_TPM_TARGET,
-                            version, FORMAT_VERSION, ret_error);
+    return kmr_ctl_format_check("the TPM state in disk " KMR_DOMXML_TPM_TARGET,
+                                version, FORMAT_VERSION);
 }
 
 static bool is_zero(const char *data, size_t len)
@@ -76,8 +76,7 @@ static char *file_of(const xmlNode *disk)
         kmr_xml_find(disk, "source/@file[not(starts-with(., '/dev/'))]"));
 }
 
-int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
-                           char **ret_error)
+kmr_err kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state)
 {
     g_autofree char *file = file_of(disk);
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
@@ -87,16 +86,13 @@ int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
     int err;
 
     if ((!file || access(file, F_OK) == 0 || errno != ENOENT) &&
-        ((err = kmr_ctl_chain_open_top(disk, &image, ret_error)) ||
-         (err =
-              kmr_ctl_disk_copy_read(KMR_CTL_DISK(image), KMR_DOMXML_TPM_BYTES,
-                                     slots, ret_error)))) {
+        ((err = kmr_ctl_chain_open_top(disk, &image)) ||
+         (err = kmr_ctl_disk_copy_read(KMR_CTL_DISK(image),
+                                       KMR_DOMXML_TPM_BYTES, slots)))) {
         return err;
     }
-    if ((err = check_format(&slots[0], ret_error)) ||
-        (err = check_format(&slots[1], ret_error))) {
-        return err;
-    }
+    TRY(check_format(&slots[0]));
+    TRY(check_format(&slots[1]));
     newest = &slots[sequence_of(&slots[1]) > sequence_of(&slots[0])];
     if (sequence_of(newest) != 0) {
         state = kmr_ctl_swtpm_from_blob(newest->blob,
@@ -105,34 +101,30 @@ int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
     /* A torn first write leaves data only in the second slot. */
     if (!state && (sequence_of(newest) != 0 ||
                    !is_zero((const char *)slots, sizeof(slots[0])))) {
-        return kmr_ctl_error_set(
-            ret_error, -EUCLEAN,
-            "disk " KMR_DOMXML_TPM_TARGET
-            " has data, but no valid TPM state; restore it "
-            "from a backup, or zero it if it is new");
+        return kmr_ctl_fail(-EUCLEAN,
+                            "disk " KMR_DOMXML_TPM_TARGET
+                            " has data, but no valid TPM state; restore it "
+                            "from a backup, or zero it if it is new");
     }
     *ret_state = state;
     return 0;
 }
 
-int kmr_ctl_tpm_image_erase(const xmlNode *disk, char **ret_error)
+kmr_err kmr_ctl_tpm_image_erase(const xmlNode *disk)
 {
     g_autofree char *file = file_of(disk), *directory = NULL;
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
     KMR_CTL_FD_AUTO int dir = -1;
-    int err;
 
     if (!file) {
-        err = kmr_ctl_chain_open_top(disk, &image, ret_error);
-        return err ? err
-                   : kmr_ctl_disk_copy_zero(KMR_CTL_DISK(image),
-                                            KMR_DOMXML_TPM_BYTES, ret_error);
+        TRY(kmr_ctl_chain_open_top(disk, &image));
+        return kmr_ctl_disk_copy_zero(KMR_CTL_DISK(image),
+                                      KMR_DOMXML_TPM_BYTES);
     }
     directory = g_path_get_dirname(file);
     dir = kmr_safepath_open(directory, O_RDONLY | O_DIRECTORY);
     if (dir < 0 || unlinkat(dir, basename(file), 0) != 0 || fsync(dir) != 0) {
-        return kmr_ctl_error_file("delete", file, dir < 0 ? dir : -errno,
-                                  ret_error);
+        return kmr_ctl_error_file("delete", file, dir < 0 ? dir : -errno);
     }
     return 0;
 }

@@ -12,14 +12,15 @@
 #include <glib.h>
 #include <libxml/tree.h>
 
+#include "kemarictl/util/error.h"
+
 /*
  * Gets the newest state, in the format of swtpm's file (swtpm.h). An image
  * that is all zero, or a missing file, gives NULL.
  */
-int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
-                           char **ret_error);
+kmr_err kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state);
 
 /* Deletes a file, or zeroes a volume. */
-int kmr_ctl_tpm_image_erase(const xmlNode *disk, char **ret_error);
+kmr_err kmr_ctl_tpm_image_erase(const xmlNode *disk);
 
 #endif

@@ -33,7 +33,7 @@ const xmlNode *kmr_ctl_condition_config(void)
 
     if (kmr_now_ms() >= expiry_ms) {
         kmr_ctl_cib_clear(&cib);
-        kmr_ctl_cib_read(&cib, NULL);
+        QUIETLY(kmr_ctl_cib_read(&cib));
         expiry_ms = kmr_now_ms() + CACHE_MS;
     }
     return cib.config;

@@ -14,8 +14,8 @@ char *kmr_ctl_critical_nodes_query_votes(void)
 {
     char *out = NULL;
 
-    kmr_ctl_program_run(KMR_ARGV("corosync-quorumtool", "-s", "-i"), NULL,
-                        VOTES_TIMEOUT_MS, &out, NULL);
+    QUIETLY(kmr_ctl_program_run(KMR_ARGV("corosync-quorumtool", "-s", "-i"),
+                                NULL, VOTES_TIMEOUT_MS, &out));
     return out;
 }
 

@@ -162,8 +162,8 @@ static bool find_baseline(const json_t *nodes, char ret_cpu[TEXT_MAX])
         g_string_append(cpus, kmr_ctl_json_str(report, "cpu"));
     }
     g_string_append(cpus, "</cpus>");
-    kmr_ctl_program_virsh(KMR_ARGV("cpu-baseline", "/dev/stdin"), cpus->str,
-                          10000, &out, NULL);
+    QUIETLY(kmr_ctl_program_virsh(KMR_ARGV("cpu-baseline", "/dev/stdin"),
+                                  cpus->str, 10000, &out));
     doc = out ? kmr_xml_parse(out, strlen(out)) : NULL;
     cpu = doc ? xmlDocGetRootElement(doc) : NULL;
     model = kmr_xml_child(cpu, "model");

@@ -78,7 +78,7 @@ static bool is_foreign(const struct kmr_info_status *status,
 bool kmr_ctl_doctor_conditions_add_needs(json_t *findings)
 {
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
-    int err = kmr_ctl_client_get_status(NULL, &status, NULL);
+    int err = QUIETLY(kmr_ctl_client_get_status(NULL, &status));
     const xmlNode *config = kmr_ctl_condition_config_if_answering();
     bool has_vms = kmr_xml_find(config, ".//" KMR_CTL_CIB_VM) != NULL;
     struct kmr_info_unmet **all;

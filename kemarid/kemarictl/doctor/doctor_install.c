@@ -32,7 +32,7 @@ static char *output_of(const char *const *argv)
 {
     char *out = nullptr;
 
-    kmr_ctl_program_run(argv, nullptr, TIMEOUT_MS, &out, nullptr);
+    QUIETLY(kmr_ctl_program_run(argv, nullptr, TIMEOUT_MS, &out));
     return out;
 }
 
@@ -55,9 +55,9 @@ static char *find_newer(const char *release, const char *ours)
     for (; g_match_info_matches(match); g_match_info_next(match, nullptr)) {
         g_autofree char *version = g_match_info_fetch(match, 1);
 
-        if (kmr_ctl_program_run(KMR_ARGV("dpkg", "--compare-versions", version,
-                                         "gt", ours),
-                                nullptr, TIMEOUT_MS, nullptr, nullptr) == 0) {
+        if (QUIETLY(kmr_ctl_program_run(KMR_ARGV("dpkg", "--compare-versions",
+                                                 version, "gt", ours),
+                                        nullptr, TIMEOUT_MS, nullptr)) == 0) {
             return g_steal_pointer(&version);
         }
     }

@@ -44,7 +44,7 @@ static char *output_of(const char *const *argv)
 {
     char *out = NULL;
 
-    kmr_ctl_program_run(argv, NULL, PROGRAM_TIMEOUT_MS, &out, NULL);
+    QUIETLY(kmr_ctl_program_run(argv, NULL, PROGRAM_TIMEOUT_MS, &out));
     return out ? g_strchomp(out) : g_strdup("");
 }
 
@@ -317,8 +317,8 @@ static json_t *host_cpu_xml(void)
     g_autofree char *text = NULL;
     const char *start, *end;
 
-    if (kmr_ctl_program_virsh(KMR_ARGV("capabilities"), NULL,
-                              2 * PROGRAM_TIMEOUT_MS, &text, NULL) != 0) {
+    if (QUIETLY(kmr_ctl_program_virsh(KMR_ARGV("capabilities"), NULL,
+                                      2 * PROGRAM_TIMEOUT_MS, &text)) != 0) {
         return json_null();
     }
     start = strstr(text, "<cpu>");

@@ -231,7 +231,7 @@ void kmr_ctl_doctor_resources_check(json_t *findings)
                               "not installed; where a message names a pcs "
                               "command, see " CRMSH_PAGE);
     }
-    if (kmr_ctl_cib_query(QUERY, &doc, NULL) != 0) {
+    if (QUIETLY(kmr_ctl_cib_query(QUERY, &doc)) != 0) {
         return;
     }
     for (const xmlNode *n =

@@ -35,7 +35,7 @@ static void check_pool(json_t *findings, GHashTable *seen, const char *path)
     struct kmr_ctl_lvm_volume volume;
     struct kmr_ctl_lvm_space pool;
     g_autofree char *error = NULL, *name = NULL;
-    int err = kmr_ctl_lvm_find(path, &volume, &error);
+    int err = CATCH(&error, kmr_ctl_lvm_find(path, &volume));
     bool full;
 
     if (err == -ENODEV || (!err && !volume.pool[0])) {
@@ -46,7 +46,7 @@ static void check_pool(json_t *findings, GHashTable *seen, const char *path)
     if (!g_hash_table_add(seen, GSIZE_TO_POINTER(g_intern_string(name)))) {
         return;
     }
-    if (err || (err = kmr_ctl_lvm_space(&volume, &pool, &error))) {
+    if (err || (err = CATCH(&error, kmr_ctl_lvm_space(&volume, &pool)))) {
         kmr_ctl_diagnosis_add(findings,
                               err == -ENOTSUP ? KMR_DIAG_ERROR
                                               : KMR_DIAG_WARNING,
@@ -164,7 +164,7 @@ void kmr_ctl_doctor_storage_check(json_t *findings, json_t *digests)
     check_space(findings, seen, STATE_DIR);
     /* If crm_mon has timed out, so would this query. */
     if (kmr_ctl_pacemaker_section("resources")) {
-        kmr_ctl_cib_read(&cib, NULL);
+        QUIETLY(kmr_ctl_cib_read(&cib));
     }
     for (const xmlNode *n = kmr_xml_find(cib.config, ".//" KMR_CTL_CIB_VM); n;
          n = kmr_xml_find(n, "following::" KMR_CTL_CIB_VM "[1]")) {

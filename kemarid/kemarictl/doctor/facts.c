@@ -107,8 +107,8 @@ long kmr_ctl_facts_corosync(const char *key, long unset)
     g_autofree char *out = NULL;
     const char *value;
 
-    kmr_ctl_program_run(KMR_ARGV("corosync-cmapctl", "-g", key), NULL,
-                        TOOL_TIMEOUT_MS, &out, NULL);
+    QUIETLY(kmr_ctl_program_run(KMR_ARGV("corosync-cmapctl", "-g", key), NULL,
+                                TOOL_TIMEOUT_MS, &out));
     value = out ? strchr(out, '=') : NULL;
     return value ? strtol(value + 1, NULL, 10) : unset;
 }

@@ -209,9 +209,9 @@ void kmr_ctl_needs_boot_no_constraint(struct kmr_ctl_facts *facts)
             kmr_ctl_needs_guest_operation(pair)) {
             continue;
         }
-        if (!plan && (kmr_ctl_scheduler_load(&scheduler, NULL) != 0 ||
-                      kmr_ctl_scheduler_plan(&scheduler, &no_change, &plan,
-                                             NULL) != 0)) {
+        if (!plan && (QUIETLY(kmr_ctl_scheduler_load(&scheduler)) != 0 ||
+                      QUIETLY(kmr_ctl_scheduler_plan(&scheduler, &no_change,
+                                                     &plan)) != 0)) {
             return;
         }
         if (!kmr_ctl_scheduler_boots(plan, id) && blamed++ < BLAMED_VMS_MAX) {

@@ -92,11 +92,10 @@ void kmr_ctl_needs_cluster_policy(struct kmr_ctl_facts *facts)
 }
 
 /* All nodes may do this at once, so the result must not depend on the order. */
-int kmr_ctl_needs_cluster_set_policy(char **ret_error)
+kmr_err kmr_ctl_needs_cluster_set_policy(void)
 {
-    int ruled =
-        kmr_ctl_cib_test("configuration/crm_config/*[@id='" BOOTSTRAP "']/rule",
-                         ret_error);
+    int ruled = kmr_ctl_cib_test("configuration/crm_config/*[@id='" BOOTSTRAP
+                                 "']/rule");
     const char *set = ruled ? "kemari-options" : BOOTSTRAP;
     g_autofree char *xml = g_strdup_printf(
         "<crm_config><cluster_property_set id='%s'><nvpair id='%s-" POLICY
@@ -104,8 +103,7 @@ int kmr_ctl_needs_cluster_set_policy(char **ret_error)
         "</crm_config>",
         set, set);
 
-    return ruled < 0 ? ruled
-                     : kmr_ctl_cib_merge_into("crm_config", xml, ret_error);
+    return ruled < 0 ? ruled : kmr_ctl_cib_merge_into("crm_config", xml);
 }
 
 /* A rule may set these for a planned time, so the present value counts. */
@@ -204,8 +202,8 @@ void kmr_ctl_needs_cluster_qdevice(struct kmr_ctl_facts *facts)
     if (!has_two_nodes(facts) || !kmr_ctl_facts_has_qdevice()) {
         return;
     }
-    kmr_ctl_program_run(KMR_ARGV("corosync-quorumtool", "-l"), NULL,
-                        TOOL_TIMEOUT_MS, &out, NULL);
+    QUIETLY(kmr_ctl_program_run(KMR_ARGV("corosync-quorumtool", "-l"), NULL,
+                                TOOL_TIMEOUT_MS, &out));
     /* The flags A and V mean that the device is alive, and casts its vote. */
     if (!out || !g_regex_match_simple(" A,V,.*\\(local\\)", out, 0, 0)) {
         KMR_CTL_UNMET(facts, .name = "device");

@@ -5,6 +5,7 @@
 /* The checks of the properties and of the quorum; see precondition_table.c. */
 
 #include "kemarictl/doctor/facts.h"
+#include "kemarictl/util/error.h"
 
 kmr_ctl_facts_check kmr_ctl_needs_cluster_unfenced;
 kmr_ctl_facts_check kmr_ctl_needs_cluster_membership;
@@ -21,6 +22,6 @@ kmr_ctl_facts_check kmr_ctl_needs_cluster_qdevice;
 kmr_ctl_facts_check kmr_ctl_needs_cluster_voter_ban;
 
 /* Sets no-quorum-policy=freeze. This follows error.h. */
-int kmr_ctl_needs_cluster_set_policy(char **ret_error);
+kmr_err kmr_ctl_needs_cluster_set_policy(void);
 
 #endif

@@ -17,8 +17,8 @@ static const struct kmr_ctl_precondition *row_of(
     return kmr_ctl_condition_table_find(unmet->id, NULL);
 }
 
-int kmr_ctl_precondition_require(enum kmr_ctl_occasion occasion, const char *vm,
-                                 bool shared, char **ret_error)
+kmr_err kmr_ctl_precondition_require(enum kmr_ctl_occasion occasion,
+                                     const char *vm, bool shared)
 {
     KMR_INFO_AUTO struct kmr_info_status *status =
         kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
@@ -45,12 +45,11 @@ int kmr_ctl_precondition_require(enum kmr_ctl_occasion occasion, const char *vm,
     }
     return refusals->len == 0
                ? 0
-               : kmr_ctl_error_set(ret_error, -EPERM,
-                                   "the cluster cannot protect %s:%s", vm,
-                                   refusals->str);
+               : kmr_ctl_fail(-EPERM, "the cluster cannot protect %s:%s", vm,
+                              refusals->str);
 }
 
-static int establish(struct kmr_ctl_facts *facts, FILE *log, char **ret_error)
+static kmr_err establish(struct kmr_ctl_facts *facts, FILE *log)
 {
     for (const struct kmr_ctl_precondition *row = kmr_ctl_precondition_table;
          row->id; row++) {
@@ -59,26 +58,25 @@ static int establish(struct kmr_ctl_facts *facts, FILE *log, char **ret_error)
         if (!row->set || kmr_ctl_condition_evaluate_row(facts, row)) {
             continue;
         }
-        if ((err = row->set(ret_error))) {
-            return kmr_ctl_error_prefix(ret_error, err,
-                                        "cannot set %s: ", row->setting);
+        if ((err = row->set())) {
+            return kmr_ctl_error_prefix(err, "cannot set %s: ", row->setting);
         }
         fprintf(log, "The cluster now has %s.\n", row->setting);
     }
     return 0;
 }
 
-int kmr_ctl_precondition_establish(char **ret_error)
+kmr_err kmr_ctl_precondition_establish(void)
 {
     KMR_INFO_AUTO struct kmr_info_status *empty = kmr_info_status_new(NULL);
     KMR_CTL_FACTS_AUTO struct kmr_ctl_facts facts =
         kmr_ctl_condition_gather(kmr_ctl_condition_config(), empty, "",
                                  json_object());
 
-    return establish(&facts, stdout, ret_error);
+    return establish(&facts, stdout);
 }
 
-int kmr_ctl_precondition_prepare_boot(const char *node, char **ret_error)
+kmr_err kmr_ctl_precondition_prepare_boot(const char *node)
 {
     KMR_INFO_AUTO struct kmr_info_status *empty = kmr_info_status_new(NULL);
     KMR_CTL_FACTS_AUTO struct kmr_ctl_facts facts =
@@ -89,12 +87,11 @@ int kmr_ctl_precondition_prepare_boot(const char *node, char **ret_error)
          row->id; row++) {
         if ((row->refuses & KMR_CTL_OCCASION_BOOT) &&
             !kmr_ctl_condition_evaluate_row(&facts, row)) {
-            return kmr_ctl_error_set(ret_error, -EPERM, "%s",
-                                     facts.unmet[0]->text);
+            return kmr_ctl_fail(-EPERM, "%s", facts.unmet[0]->text);
         }
     }
     /* After a failure, the status names what is still unset. */
-    establish(&facts, stderr, NULL);
+    QUIETLY(establish(&facts, stderr));
     return 0;
 }
 

@@ -13,6 +13,7 @@
 #include <jansson.h>
 
 #include "common/info.h"
+#include "kemarictl/util/error.h"
 
 /* These are the occasions that a row can refuse. */
 enum kmr_ctl_occasion {
@@ -28,17 +29,17 @@ enum kmr_ctl_occasion {
  * unmet. It changes nothing. `shared` is true for a VM whose disks are neither
  * replicated nor reserved.
  */
-int kmr_ctl_precondition_require(enum kmr_ctl_occasion occasion, const char *vm,
-                                 bool shared, char **ret_error);
+kmr_err kmr_ctl_precondition_require(enum kmr_ctl_occasion occasion,
+                                     const char *vm, bool shared);
 
 /* Sets what is unset and safe to set, and says so. */
-int kmr_ctl_precondition_establish(char **ret_error);
+kmr_err kmr_ctl_precondition_establish(void);
 
 /*
  * Does both for a boot on this `node`. It prints only to stderr, and fails only
  * if the boot could damage the VM's disks.
  */
-int kmr_ctl_precondition_prepare_boot(const char *node, char **ret_error);
+kmr_err kmr_ctl_precondition_prepare_boot(const char *node);
 
 /* Returns the seconds that Pacemaker allows SBD's watchdog, or 0. */
 long kmr_ctl_precondition_watchdog_s(void);

@@ -63,7 +63,7 @@ struct kmr_ctl_precondition {
     const char *command; /* which `action` has as {command}; optional */
     const char *at;      /* the node for that command, if it matters */
     /* If Kemari may meet the row itself, `set` makes this `setting`. */
-    int (*set)(char **ret_error);
+    int (*set)(void);
     const char *setting;
 };
 

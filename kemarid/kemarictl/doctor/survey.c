@@ -111,8 +111,8 @@ static void add_lack(json_t *survey, const char *resource, const char *kind,
 
 static bool resolves(const char *const *getent)
 {
-    return kmr_ctl_program_run(getent, NULL, LOOKUP_TIMEOUT_MS, NULL, NULL) ==
-           0;
+    return QUIETLY(
+               kmr_ctl_program_run(getent, NULL, LOOKUP_TIMEOUT_MS, NULL)) == 0;
 }
 
 /* Notes a host name that is not in /etc/hosts. */
@@ -154,7 +154,7 @@ static void inspect_reserved(json_t *survey,
 {
     g_auto(GStrv) disks = NULL;
 
-    kmr_ctl_reservation_disks(definition->xml, &disks, NULL);
+    QUIETLY(kmr_ctl_reservation_disks(definition->xml, &disks));
     for (char **disk = disks; disk && *disk; disk++) {
         bool is_scsi = g_str_has_prefix(*disk, "/");
         const char *tool = is_scsi ? "sg_persist" : "nbdinfo";
@@ -372,9 +372,9 @@ static char *to_addresses(const char *names)
         g_autofree char *line = NULL;
 
         if (!g_hostname_is_ip_address(*name) &&
-            kmr_ctl_program_run(KMR_ARGV("getent", "-s", "files", "hosts", "--",
-                                         *name),
-                                NULL, LOOKUP_TIMEOUT_MS, &line, NULL) == 0) {
+            QUIETLY(kmr_ctl_program_run(KMR_ARGV("getent", "-s", "files",
+                                                 "hosts", "--", *name),
+                                        NULL, LOOKUP_TIMEOUT_MS, &line)) == 0) {
             g_free(*name);
             *name = g_strndup(line, strcspn(line, " "));
         }
@@ -433,7 +433,7 @@ json_t *kmr_ctl_survey_node(const char *node, const json_t *request)
     status = kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
     json_object_set_new(survey, "unreachable", list_unreachable(status, node));
     inspect_bridges(survey, status);
-    kmr_ctl_cib_read(&cib, NULL);
+    QUIETLY(kmr_ctl_cib_read(&cib));
     for (const xmlNode *n = kmr_xml_find(cib.config, ".//" KMR_CTL_CIB_VM); n;
          n = kmr_xml_find(n, "following::" KMR_CTL_CIB_VM "[1]")) {
         inspect_vm(survey, n);

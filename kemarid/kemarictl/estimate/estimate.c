@@ -54,7 +54,7 @@ static void clear(struct estimate *estimate)
 
 #define ESTIMATE_AUTO __attribute__((cleanup(clear)))
 
-static int begin(struct estimate *estimate, const char *vm, char **ret_error)
+static kmr_err begin(struct estimate *estimate, const char *vm)
 {
     json_auto_t *health =
         kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, NULL);
@@ -64,7 +64,7 @@ static int begin(struct estimate *estimate, const char *vm, char **ret_error)
     /* A thread reads the NIC's speed while the guest is watched. */
     estimate->nics =
         kmr_links_test(kmr_ctl_json_str(health, "replication_address"), "");
-    return kmr_ctl_observation_begin(&estimate->observation, ret_error);
+    return kmr_ctl_observation_begin(&estimate->observation);
 }
 
 /* Returns the traffic of the protected VMs that run here, or go to `peer`. */
@@ -91,7 +91,8 @@ static void add_link(struct estimate *estimate,
     struct kmr_ctl_link_probe probe;
     g_autofree char *error = NULL;
 
-    if (kmr_ctl_link_probe(estimate->status->node, peer, &probe, &error) != 0) {
+    if (CATCH(&error,
+              kmr_ctl_link_probe(estimate->status->node, peer, &probe)) != 0) {
         json_array_append_new(estimate->prediction.links,
                               json_pack("{s:s, s:s}", "node", peer->name,
                                         "error", error));
@@ -164,9 +165,8 @@ static void predict(struct estimate *estimate, const GArray *samples,
 }
 
 /* Takes at least one sample. */
-static int watch(const struct estimate *estimate, unsigned seconds,
-                 size_t pages, bool shows_progress, GArray *samples,
-                 char **ret_error)
+static kmr_err watch(const struct estimate *estimate, unsigned seconds,
+                     size_t pages, bool shows_progress, GArray *samples)
 {
     uint64_t began_ms = kmr_now_ms(), total_ms = seconds * 1000ull;
     uint64_t passed_ms = 0;
@@ -174,17 +174,13 @@ static int watch(const struct estimate *estimate, unsigned seconds,
     do {
         struct kmr_ctl_cost_sample sample;
         uint64_t next_ms = total_ms * (samples->len + 1) / SAMPLES_MAX;
-        int err;
 
         if (shows_progress) {
             kmr_ctl_progress_percent("Watching the guest",
                                      passed_ms * 100 / total_ms,
                                      (total_ms - passed_ms) / 1000);
         }
-        if ((err = kmr_ctl_observation_sample(&estimate->observation, pages,
-                                              &sample, ret_error))) {
-            return err;
-        }
+        TRY(kmr_ctl_observation_sample(&estimate->observation, pages, &sample));
         g_array_append_val(samples, sample);
         passed_ms = kmr_now_ms() - began_ms;
         if (passed_ms < next_ms) {
@@ -206,8 +202,8 @@ void kmr_ctl_estimate_briefly(const char *vm, bool replicated)
     g_autoptr(GArray) samples = new_samples();
     g_autofree char *error = NULL;
 
-    if (begin(&estimate, vm, &error) ||
-        watch(&estimate, 0, BRIEF_PAGES, false, samples, &error)) {
+    if (CATCH(&error, begin(&estimate, vm)) ||
+        CATCH(&error, watch(&estimate, 0, BRIEF_PAGES, false, samples))) {
         printf("Estimate: none, because %s\n", error);
         return;
     }
@@ -216,29 +212,26 @@ void kmr_ctl_estimate_briefly(const char *vm, bool replicated)
 }
 
 /* A guest that has a standby already runs at its protected speed. */
-static int check_domain(const char *vm, char **ret_error)
+static kmr_err check_domain(const char *vm)
 {
     KMR_INFO_AUTO struct kmr_info_status *status =
         kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
     const struct kmr_info_pair *pair = KMR_INFO_FIND(status->pairs, name, vm);
     struct kmr_ctl_local_domain domain;
-    int err;
 
     if (pair && pair->standby.present) {
-        return kmr_ctl_error_set(ret_error, -EALREADY,
-                                 "%s has a standby; `kemarictl status %s` "
-                                 "shows its measured cost",
-                                 vm, vm);
+        return kmr_ctl_fail(-EALREADY,
+                            "%s has a standby; `kemarictl status %s` "
+                            "shows its measured cost",
+                            vm, vm);
     }
-    if ((err = kmr_ctl_local_domain_get(vm, &domain, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_local_domain_get(vm, &domain));
     if (domain.state == KMR_CTL_RUN_OFF && !domain.persistent) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "this node's libvirt has no domain %s; run "
-                                 "this command on its node, with the name that "
-                                 "`virsh list` shows",
-                                 kmr_ctl_domain_name(vm));
+        return kmr_ctl_fail(-ENOENT,
+                            "this node's libvirt has no domain %s; run "
+                            "this command on its node, with the name that "
+                            "`virsh list` shows",
+                            kmr_ctl_domain_name(vm));
     }
     return 0;
 }
@@ -260,10 +253,11 @@ static int estimate_main(const struct kmr_ctl_args *args)
               stderr);
         return KMR_CTL_USAGE;
     }
-    if (check_domain(vm, &error) || begin(&estimate, vm, &error) ||
-        watch(&estimate, seconds, SAMPLE_PAGES, args->format == KMR_CTL_TEXT,
-              samples, &error) ||
-        check_domain(vm, &error)) {
+    if (CATCH(&error, check_domain(vm)) ||
+        CATCH(&error, begin(&estimate, vm)) ||
+        CATCH(&error, watch(&estimate, seconds, SAMPLE_PAGES,
+                            args->format == KMR_CTL_TEXT, samples)) ||
+        CATCH(&error, check_domain(vm))) {
         return kmr_ctl_error_exit_status(error);
     }
     predict(&estimate, samples,

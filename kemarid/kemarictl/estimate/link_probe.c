@@ -39,42 +39,34 @@
 #define BURSTS_MAX_US 3000000
 
 /* A message begins with its size, and the size 0 ends the probe. */
-static int acknowledge_all(struct kmr_ctl_tls_channel *channel, char *buffer,
-                           char **ret_error)
+static kmr_err acknowledge_all(struct kmr_ctl_tls_channel *channel,
+                               char *buffer)
 {
     for (;;) {
         uint32_t size = 0;
         int err = kmr_ctl_tls_channel_pass(channel, false, (char *)&size,
-                                           sizeof(size), ret_error);
+                                           sizeof(size));
 
         size = GUINT32_FROM_BE(size);
         if (err || size < sizeof(size) || size > BURST_MAX_BYTES) {
             return err;
         }
-        if ((err = kmr_ctl_tls_channel_pass(channel, false, buffer,
-                                            size - sizeof(size), ret_error)) ||
-            (err = kmr_ctl_tls_channel_pass(channel, true, buffer, 1,
-                                            ret_error))) {
-            return err;
-        }
+        TRY(kmr_ctl_tls_channel_pass(channel, false, buffer,
+                                     size - sizeof(size)));
+        TRY(kmr_ctl_tls_channel_pass(channel, true, buffer, 1));
     }
 }
 
 /* Gets the time until a message of `size` is acknowledged. */
-static int exchange(struct kmr_ctl_tls_channel *channel, char *buffer,
-                    uint32_t size, uint64_t *ret_us, char **ret_error)
+static kmr_err exchange(struct kmr_ctl_tls_channel *channel, char *buffer,
+                        uint32_t size, uint64_t *ret_us)
 {
     uint32_t header = GUINT32_TO_BE(size);
     uint64_t began_us = kmr_now_us();
-    int err;
 
     memcpy(buffer, &header, sizeof(header));
-    if ((err = kmr_ctl_tls_channel_pass(channel, true, buffer, size,
-                                        ret_error)) ||
-        (err =
-             kmr_ctl_tls_channel_pass(channel, false, buffer, 1, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_tls_channel_pass(channel, true, buffer, size));
+    TRY(kmr_ctl_tls_channel_pass(channel, false, buffer, 1));
     *ret_us = MAX(kmr_now_us() - began_us, 1);
     return 0;
 }
@@ -87,9 +79,8 @@ static int compare(const void *left, const void *right)
 }
 
 /* `trip_us` is the shortest round trip. */
-static int measure_rate(struct kmr_ctl_tls_channel *channel, char *buffer,
-                        uint64_t trip_us, double *ret_bytes_per_s,
-                        char **ret_error)
+static kmr_err measure_rate(struct kmr_ctl_tls_channel *channel, char *buffer,
+                            uint64_t trip_us, double *ret_bytes_per_s)
 {
     uint64_t end_us = kmr_now_us() + BURSTS_MAX_US, busy_us = 0;
     double rate = 0;
@@ -100,11 +91,8 @@ static int measure_rate(struct kmr_ctl_tls_channel *channel, char *buffer,
         busy_us = UINT64_MAX;
         for (int i = 0; i < BURST_TRIES && busy_us >= BURST_US / 4; i++) {
             uint64_t us;
-            int err = exchange(channel, buffer, size, &us, ret_error);
 
-            if (err) {
-                return err;
-            }
+            TRY(exchange(channel, buffer, size, &us));
             busy_us = MIN(busy_us, us - MIN(us, trip_us));
             /* Jitter would make the rate of a short burst seem higher. */
             rate = MAX(rate, size * 1e6 / (double)MAX(busy_us, BURST_US / 2));
@@ -115,8 +103,8 @@ static int measure_rate(struct kmr_ctl_tls_channel *channel, char *buffer,
     return 0;
 }
 
-static int measure(struct kmr_ctl_tls_channel *channel, char *buffer,
-                   json_t *result, char **ret_error)
+static kmr_err measure(struct kmr_ctl_tls_channel *channel, char *buffer,
+                       json_t *result)
 {
     uint64_t trips_us[PINGS];
     double bytes_per_s = 0;
@@ -124,26 +112,22 @@ static int measure(struct kmr_ctl_tls_channel *channel, char *buffer,
 
     for (int i = 0; !err && i < PINGS; i++) {
         g_usleep(PING_PAUSE_US);
-        err = exchange(channel, buffer, PING_BYTES, &trips_us[i], ret_error);
+        err = exchange(channel, buffer, PING_BYTES, &trips_us[i]);
     }
     if (err) {
         return err;
     }
     qsort(trips_us, PINGS, sizeof(*trips_us), compare);
-    err = measure_rate(channel, buffer, trips_us[0], &bytes_per_s, ret_error);
-    if (err) {
-        return err;
-    }
+    TRY(measure_rate(channel, buffer, trips_us[0], &bytes_per_s));
     json_object_update_new(result,
                            json_pack("{s:I, s:I}", "round_trip_us",
                                      (json_int_t)trips_us[PINGS / 2],
                                      "bytes_per_s", (json_int_t)bytes_per_s));
     return kmr_ctl_tls_channel_pass(channel, true, (char *)&(uint32_t){ 0 },
-                                    sizeof(uint32_t), ret_error);
+                                    sizeof(uint32_t));
 }
 
-static int meet(bool listens, const json_t *request, json_t *result,
-                char **ret_error)
+static kmr_err meet(bool listens, const json_t *request, json_t *result)
 {
     g_autofree char *buffer = g_malloc0(BURST_MAX_BYTES);
     struct kmr_ctl_tls_channel *channel = NULL;
@@ -152,11 +136,11 @@ static int meet(bool listens, const json_t *request, json_t *result,
                                  kmr_ctl_json_str(request, "addresses"),
                                  (unsigned)kmr_ctl_json_int(request, "port"),
                                  kmr_ctl_json_str(request, "key"), MEET_MS,
-                                 &channel, ret_error);
+                                 &channel);
 
     if (!err) {
-        err = listens ? acknowledge_all(channel, buffer, ret_error)
-                      : measure(channel, buffer, result, ret_error);
+        err = listens ? acknowledge_all(channel, buffer)
+                      : measure(channel, buffer, result);
     }
     kmr_ctl_tls_channel_free(channel);
     return err;
@@ -186,17 +170,17 @@ json_t *kmr_ctl_link_probe_node(const char *node, const json_t *request)
     } else if (!json_object_get(request, "key")) {
         offer(result);
     } else if (listens || kmr_ctl_json_is(request, "node", node)) {
-        meet(listens, request, result, &error);
+        CATCH(&error, meet(listens, request, result));
     }
     out = json_dumps(result, JSON_COMPACT);
     return json_pack("{s:s, s:s*}", "out", out, "error", error);
 }
 
 /* Adds the result of `node` to `request`. */
-static int run_on(const char *node, json_t *request, char **ret_error)
+static kmr_err run_on(const char *node, json_t *request)
 {
     g_autofree char *out = NULL;
-    int err = kmr_ctl_nodes_run_on(node, "link", request, &out, ret_error);
+    int err = kmr_ctl_nodes_run_on(node, "link", request, &out);
 
     if (!err) {
         json_object_update_new(request, json_loads(out, 0, NULL));
@@ -204,24 +188,19 @@ static int run_on(const char *node, json_t *request, char **ret_error)
     return err;
 }
 
-int kmr_ctl_link_probe(const char *node, const struct kmr_info_member *peer,
-                       struct kmr_ctl_link_probe *ret_probe, char **ret_error)
+kmr_err kmr_ctl_link_probe(const char *node, const struct kmr_info_member *peer,
+                           struct kmr_ctl_link_probe *ret_probe)
 {
     json_auto_t *request = json_pack("{s:s}", "peer", peer->name);
     g_autofree char *key = kmr_ctl_tls_channel_key();
-    int err;
 
     if (!peer->responsive || peer->protocol < FIRST_PROTOCOL) {
-        return kmr_ctl_error_set(ret_error, -EHOSTDOWN, "its kemarid is %s",
-                                 peer->responsive ? "too old" : "offline");
+        return kmr_ctl_fail(-EHOSTDOWN, "its kemarid is %s",
+                            peer->responsive ? "too old" : "offline");
     }
-    if ((err = run_on(peer->name, request, ret_error))) {
-        return err;
-    }
+    TRY(run_on(peer->name, request));
     json_object_set_new(request, "key", json_string(key));
-    if ((err = run_on(node, request, ret_error))) {
-        return err;
-    }
+    TRY(run_on(node, request));
     *ret_probe = (struct kmr_ctl_link_probe){
         .round_trip_s =
             (double)kmr_ctl_json_int(request, "round_trip_us") / 1e6,

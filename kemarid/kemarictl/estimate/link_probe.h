@@ -7,14 +7,15 @@
 #include <jansson.h>
 
 #include "common/info.h"
+#include "kemarictl/util/error.h"
 
 struct kmr_ctl_link_probe {
     double round_trip_s, bytes_per_s;
 };
 
 /* Measures the link to `peer` in a fraction of a second; see error.h. */
-int kmr_ctl_link_probe(const char *node, const struct kmr_info_member *peer,
-                       struct kmr_ctl_link_probe *ret_probe, char **ret_error);
+kmr_err kmr_ctl_link_probe(const char *node, const struct kmr_info_member *peer,
+                           struct kmr_ctl_link_probe *ret_probe);
 
 /* Runs a node's part of that; see node_task.c. */
 json_t *kmr_ctl_link_probe_node(const char *node, const json_t *request);

@@ -62,22 +62,21 @@ static unsigned count_of(const struct counters *counters, const char *name)
     return at ? (unsigned)g_ascii_strtoull(at + strlen(key), NULL, 10) : 0;
 }
 
-static int read_counters(const char *vm, struct counters *ret_counters,
-                         char **ret_error)
+static kmr_err read_counters(const char *vm, struct counters *ret_counters)
 {
     if (kmr_ctl_program_virsh(KMR_ARGV("domstats", vm, "--raw", "--state",
                                        "--vcpu", "--interface", "--block"),
-                              NULL, STATS_TIMEOUT_MS, &ret_counters->text,
-                              ret_error) != 0) {
+                              NULL, STATS_TIMEOUT_MS,
+                              &ret_counters->text) != 0) {
         return -EIO;
     }
     ret_counters->time_s = (double)kmr_now_us() / 1e6;
     return count_of(ret_counters, "state.state") == VIR_DOMAIN_RUNNING
                ? 0
-               : kmr_ctl_error_set(ret_error, -ESRCH,
-                                   "%s is not running; an estimate needs the "
-                                   "guest under its usual load",
-                                   vm);
+               : kmr_ctl_fail(-ESRCH,
+                              "%s is not running; an estimate needs the "
+                              "guest under its usual load",
+                              vm);
 }
 
 /* Returns the growth of a counter per second. `both` is the older one first. */
@@ -141,8 +140,7 @@ static double disk_bytes(const xmlNode *domain, const struct counters *counters)
     return bytes;
 }
 
-int kmr_ctl_observation_begin(struct kmr_ctl_observation *observation,
-                              char **ret_error)
+kmr_err kmr_ctl_observation_begin(struct kmr_ctl_observation *observation)
 {
     const char *vm = observation->vm;
     COUNTERS_AUTO struct counters counters = { 0 };
@@ -150,15 +148,11 @@ int kmr_ctl_observation_begin(struct kmr_ctl_observation *observation,
     const xmlNode *domain;
     int err;
 
-    if ((err = read_counters(vm, &counters, ret_error)) ||
-        (err =
-             kmr_ctl_local_domain_full_xml(vm, &observation->xml, ret_error))) {
-        return err;
-    }
+    TRY(read_counters(vm, &counters));
+    TRY(kmr_ctl_local_domain_full_xml(vm, &observation->xml));
     if ((err = kmr_proc_of_domain(NULL, vm, NULL, &observation->qemu))) {
-        return kmr_ctl_error_set(ret_error, err,
-                                 "cannot find the QEMU of %s: %s", vm,
-                                 strerror(-err));
+        return kmr_ctl_fail(err, "cannot find the QEMU of %s: %s", vm,
+                            strerror(-err));
     }
     domain = xmlDocGetRootElement(observation->xml);
     kib = kmr_xml_text(kmr_xml_child(domain, "memory"));
@@ -193,15 +187,14 @@ static bool open_rings(xmlDoc *xml, GPtrArray *rings)
     return all;
 }
 
-int kmr_ctl_observation_sample(const struct kmr_ctl_observation *observation,
-                               size_t pages,
-                               struct kmr_ctl_cost_sample *ret_sample,
-                               char **ret_error)
+kmr_err kmr_ctl_observation_sample(
+    const struct kmr_ctl_observation *observation, size_t pages,
+    struct kmr_ctl_cost_sample *ret_sample)
 {
     COUNTERS_AUTO struct counters before = { 0 }, after = { 0 };
     g_autoptr(GPtrArray) rings = g_ptr_array_new();
     struct kmr_ctl_cost_sample sample = { 0 };
-    int err = read_counters(observation->vm, &before, ret_error), ram_err;
+    int err = read_counters(observation->vm, &before), ram_err;
     bool recorded;
 
     if (err) {
@@ -215,21 +208,17 @@ int kmr_ctl_observation_sample(const struct kmr_ctl_observation *observation,
         kmr_ctl_packet_ring_finish(rings->pdata[i], &sample);
     }
     if (kmr_proc_alive(&observation->qemu) != 1) {
-        return kmr_ctl_error_set(ret_error, -ESRCH,
-                                 "the QEMU of %s has ended meanwhile",
-                                 observation->vm);
+        return kmr_ctl_fail(-ESRCH, "the QEMU of %s has ended meanwhile",
+                            observation->vm);
     }
     if (ram_err) {
-        return kmr_ctl_error_set(ret_error, ram_err,
-                                 "cannot read the memory of %s: %s",
-                                 observation->vm,
-                                 ram_err == -ENXIO
-                                     ? "its QEMU has no mappings of that size"
-                                     : strerror(-ram_err));
+        return kmr_ctl_fail(ram_err, "cannot read the memory of %s: %s",
+                            observation->vm,
+                            ram_err == -ENXIO
+                                ? "its QEMU has no mappings of that size"
+                                : strerror(-ram_err));
     }
-    if ((err = read_counters(observation->vm, &after, ret_error))) {
-        return err;
-    }
+    TRY(read_counters(observation->vm, &after));
     add_rates((const struct counters[]){ before, after }, &sample);
     /* The worst case is one client that waits for each packet. */
     if (!recorded) {

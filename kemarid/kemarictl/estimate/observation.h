@@ -11,6 +11,7 @@
 
 #include "common/proc.h"
 #include "kemarictl/estimate/cost_model.h"
+#include "kemarictl/util/error.h"
 
 struct kmr_ctl_observation {
     const char *vm;
@@ -22,13 +23,11 @@ struct kmr_ctl_observation {
 };
 
 /* Fills in `observation`, whose `vm` is set. */
-int kmr_ctl_observation_begin(struct kmr_ctl_observation *observation,
-                              char **ret_error);
+kmr_err kmr_ctl_observation_begin(struct kmr_ctl_observation *observation);
 
 /* Takes a sample that looks at up to `pages` of the guest's memory. */
-int kmr_ctl_observation_sample(const struct kmr_ctl_observation *observation,
-                               size_t pages,
-                               struct kmr_ctl_cost_sample *ret_sample,
-                               char **ret_error);
+kmr_err kmr_ctl_observation_sample(
+    const struct kmr_ctl_observation *observation, size_t pages,
+    struct kmr_ctl_cost_sample *ret_sample);
 
 #endif

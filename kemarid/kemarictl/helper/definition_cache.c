@@ -18,7 +18,7 @@
 #define CACHE_FILE KMR_DOMXML_CACHE_DIR "%s.xml"
 
 /* kmr_file_replace() would not do, because two processes may write at once. */
-static int store(const struct kmr_ctl_definition *definition, char **ret_error)
+static kmr_err store(const struct kmr_ctl_definition *definition)
 {
     g_autofree char *path = g_strdup_printf(CACHE_FILE, definition->vm);
     g_autofree char *cached = NULL;
@@ -33,9 +33,8 @@ static int store(const struct kmr_ctl_definition *definition, char **ret_error)
                                   G_FILE_SET_CONTENTS_CONSISTENT |
                                       G_FILE_SET_CONTENTS_DURABLE,
                                   0600, &error)) {
-        return kmr_ctl_error_set(ret_error, -EIO,
-                                 "the definition cannot be cached: %s",
-                                 error->message);
+        return kmr_ctl_fail(-EIO, "the definition cannot be cached: %s",
+                            error->message);
     }
     return 0;
 }
@@ -45,8 +44,8 @@ void kmr_ctl_definition_cache_refresh(const char *vm, const char *config)
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
     if (g_str_has_prefix(config, KMR_DOMXML_CACHE_DIR) &&
-        kmr_ctl_definition_load(vm, &definition, NULL) == 0) {
-        store(definition, NULL);
+        QUIETLY(kmr_ctl_definition_load(vm, &definition)) == 0) {
+        QUIETLY(store(definition));
     }
 }
 
@@ -54,7 +53,7 @@ static int print_from_file(const char *path)
 {
     g_autofree char *xml = NULL, *error = NULL;
 
-    if (kmr_ctl_definition_file_read(path, &xml, NULL, &error) != 0) {
+    if (CATCH(&error, kmr_ctl_definition_file_read(path, &xml, NULL)) != 0) {
         fprintf(stderr, "%s\n", error);
         return KMR_OCF_ERR_INSTALLED;
     }
@@ -66,9 +65,10 @@ static int print_from_cib(const struct kmr_ctl_args *args)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     g_autofree char *error = NULL;
-    int err = kmr_ctl_definition_load(args->operands[0], &definition, &error);
+    int err =
+        CATCH(&error, kmr_ctl_definition_load(args->operands[0], &definition));
 
-    if (err || (err = store(definition, &error))) {
+    if (err || (err = CATCH(&error, store(definition)))) {
         fprintf(stderr, "%s\n", error);
         /*
          * OCF_ERR_CONFIGURED would make Pacemaker stop the VM on all nodes,

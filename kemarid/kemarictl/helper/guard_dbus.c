@@ -111,7 +111,7 @@ static void deny_volumes(GString *rules, GString *lookups, const xmlNode *root)
     }
 }
 
-static bool deny_devices(GString *rules, const char *lookups, char **ret_error)
+static bool deny_devices(GString *rules, const char *lookups)
 {
     /* A device may be in no pool. Only the last command sets the status. */
     g_autofree char *script = g_strconcat(lookups, "echo", NULL), *out = NULL;
@@ -120,8 +120,7 @@ static bool deny_devices(GString *rules, const char *lookups, char **ret_error)
     if (!*lookups) {
         return true;
     }
-    if (kmr_ctl_program_virsh(KMR_ARGV(script), NULL, TIMEOUT_MS, &out,
-                              ret_error) != 0) {
+    if (kmr_ctl_program_virsh(KMR_ARGV(script), NULL, TIMEOUT_MS, &out) != 0) {
         return false;
     }
     keys = g_strsplit(out, "\n", -1);
@@ -131,7 +130,7 @@ static bool deny_devices(GString *rules, const char *lookups, char **ret_error)
     return true;
 }
 
-static int install(const char *policy, char **ret_error)
+static kmr_err install(const char *policy)
 {
     static const char path[] = POLICY_DIR "/" POLICY_NAME;
     g_autofree char *old = NULL;
@@ -145,14 +144,13 @@ static int install(const char *policy, char **ret_error)
               ? kmr_file_replace(POLICY_DIR, POLICY_NAME, policy)
               : -errno;
     if (err) {
-        return kmr_ctl_error_set(ret_error, err, "cannot write %s: %s", path,
-                                 strerror(-err));
+        return kmr_ctl_fail(err, "cannot write %s: %s", path, strerror(-err));
     }
     if (kmr_ctl_program_run(KMR_ARGV("dbus-send", "--system", "--print-reply",
                                      "--dest=org.freedesktop.DBus",
                                      "/org/freedesktop/DBus",
                                      "org.freedesktop.DBus.ReloadConfig"),
-                            NULL, TIMEOUT_MS, NULL, ret_error) != 0) {
+                            NULL, TIMEOUT_MS, NULL) != 0) {
         /* The file must differ, so that the next run repeats the reload. */
         g_autofree char *marked = g_strconcat(policy, "\n", NULL);
 
@@ -180,7 +178,7 @@ static int guard_dbus_main(const struct kmr_ctl_args *args)
         deny_domain(rules, root);
         deny_volumes(rules, lookups, root);
     }
-    if (!deny_devices(rules, lookups->str, &error)) {
+    if (!CATCH(&error, deny_devices(rules, lookups->str))) {
         fprintf(stderr, "keeping the previous rules: %s\n", error);
         return KMR_CTL_FAILED;
     }
@@ -192,7 +190,7 @@ static int guard_dbus_main(const struct kmr_ctl_args *args)
                                "send_member='AttachDevice'/>\n");
     }
     g_string_append(rules, "</policy></busconfig>\n");
-    if (install(rules->str, &error) != 0) {
+    if (CATCH(&error, install(rules->str)) != 0) {
         fprintf(stderr, "%s\n", error);
         return KMR_CTL_FAILED;
     }

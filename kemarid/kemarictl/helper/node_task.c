@@ -48,9 +48,10 @@ static json_t *relay(const char *word, const json_t *request,
 {
     g_autofree char *error = NULL;
     int code =
-        kmr_ctl_client_call(KMR_ARGV(word, kmr_ctl_json_str(request, "vm"),
-                                     argument),
-                            KMR_CTL_CLIENT_WAIT_MS, NULL, &error);
+        CATCH(&error,
+              kmr_ctl_client_call(
+                  KMR_ARGV(word, kmr_ctl_json_str(request, "vm"), argument),
+                  KMR_CTL_CLIENT_WAIT_MS, NULL));
 
     return result_of(code, NULL, error);
 }
@@ -59,7 +60,7 @@ static json_t *forward(const char *node, const json_t *request)
 {
     g_autofree char *out = NULL, *error = NULL;
     int code = kmr_ctl_json_is(request, "node", node)
-                   ? kmr_ctl_forward_node(request, &out, &error)
+                   ? CATCH(&error, kmr_ctl_forward_node(request, &out))
                    : 0;
 
     return result_of(code, out, error);
@@ -75,10 +76,12 @@ static json_t *destroy(const char *node, const json_t *request)
 static json_t *measure(const char *node, const json_t *request)
 {
     g_autofree char *sizes = NULL, *error = NULL;
-    int code = kmr_ctl_json_is(request, "node", node)
-                   ? kmr_ctl_provision_measure(kmr_ctl_json_str(request, "xml"),
-                                               &sizes, &error)
-                   : 0;
+    int code =
+        kmr_ctl_json_is(request, "node", node)
+            ? CATCH(&error,
+                    kmr_ctl_provision_measure(kmr_ctl_json_str(request, "xml"),
+                                              &sizes))
+            : 0;
 
     return result_of(code, sizes, error);
 }
@@ -87,7 +90,7 @@ static json_t *move_disk(const char *node, const json_t *request)
 {
     g_autofree char *out = NULL, *error = NULL;
     int code = kmr_ctl_json_is(request, "node", node)
-                   ? kmr_ctl_move_disk_node(request, &out, &error)
+                   ? CATCH(&error, kmr_ctl_move_disk_node(request, &out))
                    : 0;
 
     return result_of(code, out, error);
@@ -124,8 +127,10 @@ static json_t *virsh(const char *node, const json_t *request)
         args[i] = json_string_value(json_array_get(words, i));
     }
     if (kmr_ctl_json_is(request, "node", node)) {
-        code = kmr_ctl_program_virsh(args, kmr_ctl_json_str(request, "input"),
-                                     VIRSH_TIMEOUT_MS, &out, &error);
+        code = CATCH(&error,
+                     kmr_ctl_program_virsh(args,
+                                           kmr_ctl_json_str(request, "input"),
+                                           VIRSH_TIMEOUT_MS, &out));
     }
     return result_of(code, out, error);
 }
@@ -163,7 +168,7 @@ static const struct {
 /* kemarid runs these on its own node, and reads only the exit status. */
 static const struct {
     const char *name;
-    int (*run)(const char *node, const json_t *request, char **ret_error);
+    kmr_err (*run)(const char *node, const json_t *request);
 } local_tasks[] = {
     { "boot-nvram", kmr_ctl_nvram_boot },
     { "publish-nvram", kmr_ctl_nvram_publish },
@@ -187,13 +192,9 @@ static int node_task_main(const struct kmr_ctl_args *args)
     }
     for (size_t i = 0; i < G_N_ELEMENTS(local_tasks); i++) {
         if (kmr_ctl_json_is(message, "task", local_tasks[i].name)) {
-            g_autofree char *error = NULL;
-            int err =
+            return kmr_ctl_error_report(
                 local_tasks[i].run(args->operands[0],
-                                   json_object_get(message, "request"), &error);
-
-            return err ? kmr_ctl_error_exit_status(error ? error : "failed")
-                       : KMR_CTL_SUCCESS;
+                                   json_object_get(message, "request")));
         }
     }
     fputs("kemarictl node-task: expected a known task as JSON on stdin\n",

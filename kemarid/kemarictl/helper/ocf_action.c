@@ -393,13 +393,14 @@ static int print_verdict(const struct kmr_ctl_args *args)
     g_autofree char *error = NULL;
     const char *verdict =
         strcmp(args->operands[0], "off") == 0
-            ? kmr_ctl_off_verdict(args->operands[1],
-                                  kmr_ipc_value(args->request_count,
-                                                args->request, "node"),
-                                  kmr_ipc_value(args->request_count,
-                                                args->request, "cause"),
-                                  &error)
-            : kmr_ctl_verdict(args->request_count, args->request, &error);
+            ? CATCH(&error,
+                    kmr_ctl_off_verdict(args->operands[1],
+                                        kmr_ipc_value(args->request_count,
+                                                      args->request, "node"),
+                                        kmr_ipc_value(args->request_count,
+                                                      args->request, "cause")))
+            : CATCH(&error,
+                    kmr_ctl_verdict(args->request_count, args->request));
 
     if (!verdict) {
         fprintf(stderr, "%s\n", error);
@@ -417,7 +418,8 @@ static int complete(const struct kmr_ctl_args *args)
     g_autoptr(GString) changes = g_string_new(NULL);
     g_autofree char *error = NULL;
 
-    if (kmr_ctl_vm_resource_complete(args->operands[1], id, changes, &error)) {
+    if (CATCH(&error,
+              kmr_ctl_vm_resource_complete(args->operands[1], id, changes))) {
         fprintf(stderr, "%s\n", error);
         return KMR_OCF_ERR_GENERIC;
     }

@@ -30,8 +30,8 @@ static bool stays_off(const xmlNode *primitive)
     if (!definition || !kmr_ctl_on_poweroff_stays_off(definition->xml)) {
         return false;
     }
-    if (kmr_ctl_consequences_check_stop(kmr_ctl_cib_prop(primitive, "id"),
-                                        NULL) == -EBUSY) {
+    if (QUIETLY(kmr_ctl_consequences_check_stop(
+            kmr_ctl_cib_prop(primitive, "id"))) == -EBUSY) {
         fputs("the guest does not stay off, because other resources depend on "
               "it\n",
               stderr);
@@ -41,8 +41,7 @@ static bool stays_off(const xmlNode *primitive)
 }
 
 static const char *decide(const char *vm, const xmlNode *primitive,
-                          const xmlNode *node, const char *cause,
-                          char **ret_error)
+                          const xmlNode *node, const char *cause)
 {
     bool shut_down = strcmp(cause, "shutdown") == 0;
     bool reboots = strcmp(cause, "reboot") == 0;
@@ -67,7 +66,7 @@ static const char *decide(const char *vm, const xmlNode *primitive,
     if (!shut_down || reboots || !stays_off(primitive)) {
         return "boot";
     }
-    if (kmr_ctl_vm_resource_enable(vm, false, ret_error) != 0) {
+    if (kmr_ctl_vm_resource_enable(vm, false) != 0) {
         return NULL;
     }
     fprintf(stderr,
@@ -78,7 +77,7 @@ static const char *decide(const char *vm, const xmlNode *primitive,
 }
 
 const char *kmr_ctl_off_verdict(const char *vm, const char *node,
-                                const char *cause, char **ret_error)
+                                const char *cause)
 {
     struct kmr_ctl_vm_resource resource;
     g_autofree char *text = NULL;
@@ -86,16 +85,15 @@ const char *kmr_ctl_off_verdict(const char *vm, const char *node,
     const xmlNode *cib, *primitive, *element;
 
     if (!kmr_text_is_name(vm) || strchr(node, '\'')) {
-        kmr_ctl_error_set(ret_error, -EINVAL, "invalid VM or node");
+        (void)kmr_ctl_fail(-EINVAL, "invalid VM or node");
         return NULL;
     }
     if (strcmp(cause, "request") == 0) {
-        return kmr_ctl_on_poweroff_request_reboot(vm, ret_error) ? NULL
-                                                                 : "none";
+        return kmr_ctl_on_poweroff_request_reboot(vm) ? NULL : "none";
     }
-    if (kmr_ctl_vm_resource_find(vm, &resource, ret_error) != 0 ||
+    if (kmr_ctl_vm_resource_find(vm, &resource) != 0 ||
         kmr_ctl_program_run(KMR_ARGV("cibadmin", "--query"), NULL,
-                            QUERY_TIMEOUT_MS, &text, ret_error) != 0) {
+                            QUERY_TIMEOUT_MS, &text) != 0) {
         return NULL;
     }
     doc = kmr_xml_parse(text, strlen(text));
@@ -106,9 +104,9 @@ const char *kmr_ctl_off_verdict(const char *vm, const char *node,
                       resource.id);
     if (!element || !primitive ||
         kmr_ctl_cib_is_false(kmr_ctl_cib_prop(cib, "have-quorum"))) {
-        kmr_ctl_error_set(ret_error, -ENOLINK,
-                          "the guest is off, and Pacemaker has no quorum here");
+        (void)kmr_ctl_fail(
+            -ENOLINK, "the guest is off, and Pacemaker has no quorum here");
         return NULL;
     }
-    return decide(vm, primitive, element, cause, ret_error);
+    return decide(vm, primitive, element, cause);
 }

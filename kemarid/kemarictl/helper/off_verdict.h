@@ -19,6 +19,6 @@
  * kemarid's log to stderr.
  */
 const char *kmr_ctl_off_verdict(const char *vm, const char *node,
-                                const char *cause, char **ret_error);
+                                const char *cause);
 
 #endif

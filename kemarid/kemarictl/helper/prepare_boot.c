@@ -21,13 +21,13 @@ static int prepare_boot_main(const struct kmr_ctl_args *args)
     const char *vm = args->operands[0], *node = args->operands[1];
     g_autofree char *error = NULL;
 
-    if (kmr_ctl_site_record_check_boot(vm, &error) == 0) {
-        kmr_ctl_precondition_prepare_boot(node, &error);
+    if (CATCH(&error, kmr_ctl_site_record_check_boot(vm)) == 0) {
+        CATCH(&error, kmr_ctl_precondition_prepare_boot(node));
     }
     if (!error && kmr_saved_state_exists(vm)) {
         g_autofree char *path = kmr_saved_state_path(vm);
 
-        kmr_ctl_transfer_save_prepare(vm, node, &error);
+        CATCH(&error, kmr_ctl_transfer_save_prepare(vm, node));
         fputs(path, stdout);
     } else if (!error) {
         g_autofree char *target = kmr_ctl_device_change_unfilled(vm, node);

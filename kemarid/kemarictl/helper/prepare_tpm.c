@@ -38,7 +38,7 @@ json_t *kmr_ctl_prepare_tpm_node(const char *node, const json_t *request)
 
     if (!g_uuid_string_is_valid(uuid)) {
         error = g_strdup("the request has no valid UUID");
-    } else if (kmr_ctl_swtpm_read(uuid, &state, &error) == 0 && state) {
+    } else if (CATCH(&error, kmr_ctl_swtpm_read(uuid, &state)) == 0 && state) {
         digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
     }
     if (state && kmr_ctl_json_is(request, "holder", node) &&
@@ -51,13 +51,12 @@ json_t *kmr_ctl_prepare_tpm_node(const char *node, const json_t *request)
 }
 
 /* Fetches the state from the node `holder`, and installs it. */
-static int install(const char *uuid, const char *holder, const char *digest,
-                   char **ret_error)
+static kmr_err install(const char *uuid, const char *holder, const char *digest)
 {
     json_auto_t *request =
         json_pack("{s:s, s:s}", "uuid", uuid, "holder", holder);
     json_auto_t *results = NULL;
-    int err = kmr_ctl_nodes_run("read-tpm", request, &results, ret_error);
+    int err = kmr_ctl_nodes_run("read-tpm", request, &results);
     const json_t *result = json_object_get(results, holder);
     gsize len;
     guchar *data = g_base64_decode(kmr_ctl_json_str(result, "state"), &len);
@@ -67,23 +66,21 @@ static int install(const char *uuid, const char *holder, const char *digest,
         return err;
     }
     if (!kmr_ctl_json_is(result, "digest", digest)) {
-        return kmr_ctl_error_set(ret_error, -EIO,
-                                 EMPTY "%s did not send the state that it had",
-                                 holder);
+        return kmr_ctl_fail(-EIO, EMPTY "%s did not send the state that it had",
+                            holder);
     }
     if (!json_object_get(result, "state")) {
-        return kmr_ctl_error_set(
-            ret_error, -EPERM,
+        return kmr_ctl_fail(
+            -EPERM,
             "the TPM's keys need encryption, and so a cluster key; "
             "copy " KMR_SWTPM_DIR "/%s from %s",
             uuid, holder);
     }
-    return kmr_ctl_swtpm_write(uuid, state, ret_error);
+    return kmr_ctl_swtpm_write(uuid, state);
 }
 
 /* Gives the local swtpm the state that the hosts have, if any. */
-static int fetch_state(const struct kmr_domxml *dom, const char *local,
-                       char **ret_error)
+static kmr_err fetch_state(const struct kmr_domxml *dom, const char *local)
 {
     const char *uuid = kmr_domxml_uuid(dom), *node, *holder = NULL,
                *found = NULL;
@@ -91,9 +88,9 @@ static int fetch_state(const struct kmr_domxml *dom, const char *local,
     json_auto_t *hosts = NULL, *results = NULL;
     json_t *unused;
 
-    if (kmr_ctl_nodes_hosts(kmr_domxml_name(dom), &hosts, NULL) != 0 ||
-        kmr_ctl_nodes_run("read-tpm", request, &results, NULL) != 0) {
-        return kmr_ctl_error_set(ret_error, -EIO, EMPTY "not all hosts answer");
+    if (QUIETLY(kmr_ctl_nodes_hosts(kmr_domxml_name(dom), &hosts)) != 0 ||
+        QUIETLY(kmr_ctl_nodes_run("read-tpm", request, &results)) != 0) {
+        return kmr_ctl_fail(-EIO, EMPTY "not all hosts answer");
     }
     json_object_foreach(hosts, node, unused) {
         const json_t *result = json_object_get(results, node);
@@ -103,13 +100,12 @@ static int fetch_state(const struct kmr_domxml *dom, const char *local,
                                    : "it is offline; start it";
 
         if (error[0]) {
-            return kmr_ctl_error_set(ret_error, -EIO,
-                                     EMPTY "%s may have the state: %s", node,
-                                     error);
+            return kmr_ctl_fail(-EIO, EMPTY "%s may have the state: %s", node,
+                                error);
         }
         if (digest && found && strcmp(digest, found) != 0) {
-            return kmr_ctl_error_set(
-                ret_error, -ESTALE,
+            return kmr_ctl_fail(
+                -ESTALE,
                 EMPTY "%s and %s have different states; restore the image, "
                       "or keep " KMR_SWTPM_DIR
                       "/%s only where the guest ran last",
@@ -123,34 +119,34 @@ static int fetch_state(const struct kmr_domxml *dom, const char *local,
     if (!found || json_object_get(json_object_get(results, local), "digest")) {
         return 0;
     }
-    return install(uuid, holder, found, ret_error);
+    return install(uuid, holder, found);
 }
 
-static int prepare_first_boot(const struct kmr_domxml *dom, const xmlNode *disk,
-                              const char *node, char **ret_error)
+static kmr_err prepare_first_boot(const struct kmr_domxml *dom,
+                                  const xmlNode *disk, const char *node)
 {
     struct kmr_ctl_transfer transfer = { .vm = kmr_domxml_name(dom) };
     g_autofree char *file = kmr_xml_text(kmr_xml_find(disk, "source/@file"));
-    int err = kmr_ctl_transfer_open(&transfer, node, ret_error);
+    int err = kmr_ctl_transfer_open(&transfer, node);
 
     /* A guest that is being adopted ran last on this node. */
     if (!err) {
         err = kmr_ctl_transfer_is_pinned(&transfer)
-                  ? kmr_ctl_swtpm_recover(kmr_domxml_uuid(dom), ret_error)
-                  : fetch_state(dom, node, ret_error);
+                  ? kmr_ctl_swtpm_recover(kmr_domxml_uuid(dom))
+                  : fetch_state(dom, node);
     }
     kmr_ctl_transfer_clear(&transfer);
     if (!err && file &&
         (err = kmr_image_ensure_raw(file, KMR_DOMXML_TPM_BYTES))) {
-        kmr_ctl_error_set(ret_error, err,
-                          "cannot create %s: %s; create it with 1 MiB of zeros",
-                          file, strerror(-err));
+        err =
+            kmr_ctl_fail(err,
+                         "cannot create %s: %s; create it with 1 MiB of zeros",
+                         file, strerror(-err));
     }
     return err;
 }
 
-static int prepare(const struct kmr_domxml *dom, const char *node,
-                   char **ret_error)
+static kmr_err prepare(const struct kmr_domxml *dom, const char *node)
 {
     const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
     const xmlNode *disk = kmr_domxml_tpm_image(root);
@@ -162,26 +158,22 @@ static int prepare(const struct kmr_domxml *dom, const char *node,
     /* A standby gets the state from its primary. */
     if (kmr_xml_find(root, "metadata/*[namespace-uri()='" KMR_DOMXML_NS
                            "'][@role='standby']")) {
-        return kmr_ctl_swtpm_keep_original(uuid, ret_error);
+        return kmr_ctl_swtpm_keep_original(uuid);
     }
     if (objection || !disk) {
-        return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                 "%s; see `kemarictl check`",
-                                 objection
-                                     ? objection
-                                     : "the TPM needs a volume for its state");
+        return kmr_ctl_fail(-ENOTSUP, "%s; see `kemarictl check`",
+                            objection ? objection
+                                      : "the TPM needs a volume for its state");
     }
-    if ((err = kmr_ctl_tpm_image_read(disk, &state, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_tpm_image_read(disk, &state));
     if (!state) {
-        err = prepare_first_boot(dom, disk, node, ret_error);
-    } else if (!(err = kmr_ctl_swtpm_keep_original(uuid, ret_error))) {
+        err = prepare_first_boot(dom, disk, node);
+    } else if (!(err = kmr_ctl_swtpm_keep_original(uuid))) {
         /* swtpm_setup fails on a file that a power cut has damaged. */
-        err = kmr_ctl_swtpm_write(uuid, state, ret_error);
+        err = kmr_ctl_swtpm_write(uuid, state);
     }
     if (!err && kmr_saved_state_exists(vm)) {
-        err = kmr_ctl_transfer_xml_set_tpm_image(vm, root, ret_error);
+        err = kmr_ctl_transfer_xml_set_tpm_image(vm, root);
     }
     return err;
 }
@@ -195,9 +187,9 @@ static int prepare_tpm_main(const struct kmr_ctl_args *args)
     if (kmr_domxml_read_file("/dev/stdin", &dom, &xml_error) != 0) {
         return kmr_ctl_error_exit_status(xml_error.text);
     }
-    if (prepare(dom, args->operands[0], &error) == 0) {
-        kmr_ctl_swtpm_begin_cache(kmr_domxml_uuid(dom), kmr_domxml_name(dom),
-                                  &error);
+    if (CATCH(&error, prepare(dom, args->operands[0])) == 0) {
+        CATCH(&error, kmr_ctl_swtpm_begin_cache(kmr_domxml_uuid(dom),
+                                                kmr_domxml_name(dom)));
     }
     kmr_domxml_free(dom);
     return kmr_ctl_error_exit_status(error);

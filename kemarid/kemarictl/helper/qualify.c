@@ -53,8 +53,9 @@ json_t *kmr_ctl_qualify_node(const char *node, const json_t *request)
         return json_object();
     }
     input = json_dumps(request, JSON_COMPACT);
-    if (kmr_ctl_program_run(KMR_ARGV("kemari-qualify", "--node-step"), input,
-                            STEP_TIMEOUT_MS, &out, &error) != 0) {
+    if (CATCH(&error,
+              kmr_ctl_program_run(KMR_ARGV("kemari-qualify", "--node-step"),
+                                  input, STEP_TIMEOUT_MS, &out)) != 0) {
         return json_pack("{s:s}", "error", error);
     }
     return json_loads(out, 0, NULL);

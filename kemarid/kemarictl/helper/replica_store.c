@@ -249,7 +249,7 @@ static bool inspect(struct store *store, json_t *found, bool exclusive)
         return fail(store, "the resource was never started on this node");
     }
     kmr_ctl_definition_cache_refresh(store->vm, config);
-    if (kmr_ctl_definition_file_read(config, NULL, &dom, &error) != 0) {
+    if (CATCH(&error, kmr_ctl_definition_file_read(config, NULL, &dom)) != 0) {
         return fail(store, error);
     }
     provide_tpm_image(xmlDocGetRootElement(kmr_domxml_doc(dom)));

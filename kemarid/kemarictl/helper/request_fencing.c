@@ -55,18 +55,19 @@ static int request_fencing_main(const struct kmr_ctl_args *args)
 
         node = find_fenceable(is_stuck);
     }
-    if (!node && kmr_ctl_cib_test(IS_BUSY, &error) > 0) {
+    if (!node && CATCH(&error, kmr_ctl_cib_test(IS_BUSY)) > 0) {
         reason = "Pacemaker waits for another action";
         node = find_fenceable(IS_LOST);
     }
-    if (node && (off = kmr_ctl_cib_test(POWERS_OFF, &error)) >= 0) {
+    if (node && (off = CATCH(&error, kmr_ctl_cib_test(POWERS_OFF))) >= 0) {
         fprintf(stderr, "requested the fencing of %s, because %s\n", node,
                 reason);
         /* The tolerance covers a fencing that has ended just now. */
-        kmr_ctl_program_run(KMR_ARGV("stonith_admin",
-                                     off ? "--fence" : "--reboot", node,
-                                     "--tolerance=10", "--tag=kemari"),
-                            NULL, FENCE_TIMEOUT_MS, NULL, &error);
+        CATCH(&error,
+              kmr_ctl_program_run(KMR_ARGV("stonith_admin",
+                                           off ? "--fence" : "--reboot", node,
+                                           "--tolerance=10", "--tag=kemari"),
+                                  NULL, FENCE_TIMEOUT_MS, NULL));
     }
     return kmr_ctl_error_exit_status(error);
 }

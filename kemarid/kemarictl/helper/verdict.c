@@ -255,9 +255,9 @@ static xmlDoc *plan(const struct question *q)
     if (fd < 0) {
         return NULL;
     }
-    if (kmr_ctl_program_run(KMR_ARGV("crm_simulate", "--xml-pipe", "--quiet",
-                                     "--save-graph", path),
-                            q->text, TOOL_TIMEOUT_MS, NULL, NULL) == 0) {
+    if (QUIETLY(kmr_ctl_program_run(KMR_ARGV("crm_simulate", "--xml-pipe",
+                                             "--quiet", "--save-graph", path),
+                                    q->text, TOOL_TIMEOUT_MS, NULL)) == 0) {
         graph = kmr_xml_read_file(path);
     }
     unlink(path);
@@ -375,7 +375,7 @@ static const char *decide(struct question *q)
     return q->promotable ? decide_promotable(q) : decide_nonpromotable(q);
 }
 
-const char *kmr_ctl_verdict(int argc, const char *const *argv, char **ret_error)
+const char *kmr_ctl_verdict(int argc, const char *const *argv)
 {
     struct question q = { .argc = argc, .argv = argv };
     const char *node = arg(&q, "node"), *instance = arg(&q, "resource");
@@ -384,11 +384,11 @@ const char *kmr_ctl_verdict(int argc, const char *const *argv, char **ret_error)
     g_autoptr(xmlDoc) doc = NULL;
 
     if (resource[0] == '\0' || strchr(resource, '\'') || strchr(node, '\'')) {
-        kmr_ctl_error_set(ret_error, -EINVAL, "invalid resource or node");
+        (void)kmr_ctl_fail(-EINVAL, "invalid resource or node");
         return NULL;
     }
     if (kmr_ctl_program_run(KMR_ARGV("cibadmin", "--query"), NULL,
-                            TOOL_TIMEOUT_MS, &text, ret_error) != 0) {
+                            TOOL_TIMEOUT_MS, &text) != 0) {
         return NULL;
     }
     doc = kmr_xml_parse(text, strlen(text));
@@ -397,7 +397,7 @@ const char *kmr_ctl_verdict(int argc, const char *const *argv, char **ret_error)
     q.node =
         kmr_xml_findf(q.cib, "configuration/nodes/node[@uname='%s']", node);
     if (!q.node) {
-        kmr_ctl_error_set(ret_error, -ENOENT, "the CIB has no node %s", node);
+        (void)kmr_ctl_fail(-ENOENT, "the CIB has no node %s", node);
         return NULL;
     }
     q.primitive =

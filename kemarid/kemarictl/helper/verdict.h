@@ -17,7 +17,6 @@
  * Reads the CIB, and returns the verdict as a static string. Returns NULL and a
  * message to g_free() if the CIB is unreadable, or lacks the node.
  */
-const char *kmr_ctl_verdict(int argc, const char *const *argv,
-                            char **ret_error);
+const char *kmr_ctl_verdict(int argc, const char *const *argv);
 
 #endif

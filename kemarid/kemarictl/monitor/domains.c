@@ -29,9 +29,10 @@ static bool add_domains(json_t *domains, bool running)
     g_autofree char *out = NULL, *error = NULL;
     g_auto(GStrv) names = NULL;
 
-    if (kmr_ctl_program_virsh(KMR_ARGV("list", "--name",
-                                       running ? NULL : "--inactive"),
-                              NULL, LIST_TIMEOUT_MS, &out, &error) != 0) {
+    if (CATCH(&error,
+              kmr_ctl_program_virsh(KMR_ARGV("list", "--name",
+                                             running ? NULL : "--inactive"),
+                                    NULL, LIST_TIMEOUT_MS, &out)) != 0) {
         fprintf(stderr, "kemarictl: cannot list the domains: %s\n", error);
         return false;
     }

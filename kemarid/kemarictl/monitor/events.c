@@ -95,14 +95,13 @@ static void append_event(GString *json, const struct kmr_history_event *event,
     g_string_append_c(json, '}');
 }
 
-static int show_events(struct kmr_ctl_history *history, const char *vm,
-                       uint64_t since_us, enum kmr_ctl_format format,
-                       char **ret_error)
+static kmr_err show_events(struct kmr_ctl_history *history, const char *vm,
+                           uint64_t since_us, enum kmr_ctl_format format)
 {
     /* To a program, an event without a VM is about a node's health. */
     int err =
         kmr_ctl_history_load(history, vm, format == KMR_CTL_TEXT ? "ld" : "ldo",
-                             since_us, since_us ? 0 : EVENTS_MAX, ret_error);
+                             since_us, since_us ? 0 : EVENTS_MAX);
     g_autoptr(GString) json = g_string_new("[");
     json_auto_t *list = NULL;
 
@@ -145,14 +144,13 @@ static bool is_routine(const struct kmr_incident *incident)
     return strcmp(event->from, "memory") == 0;
 }
 
-static int show_incidents(struct kmr_ctl_history *history, const char *vm,
-                          uint64_t since_us, enum kmr_ctl_format format,
-                          char **ret_error)
+static kmr_err show_incidents(struct kmr_ctl_history *history, const char *vm,
+                              uint64_t since_us, enum kmr_ctl_format format)
 {
     json_auto_t *list = json_array();
     int err;
     g_autoptr(GPtrArray) incidents =
-        kmr_ctl_history_incidents(history, vm, since_us, &err, ret_error);
+        kmr_ctl_history_incidents(history, vm, since_us, &err);
 
     if (err) {
         return err;
@@ -176,15 +174,15 @@ static int show_incidents(struct kmr_ctl_history *history, const char *vm,
     return 0;
 }
 
-static int show_availability(struct kmr_ctl_history *history, const char *vm,
-                             uint64_t since_us, enum kmr_ctl_format format,
-                             char **ret_error)
+static kmr_err show_availability(struct kmr_ctl_history *history,
+                                 const char *vm, uint64_t since_us,
+                                 enum kmr_ctl_format format)
 {
     uint64_t now_us = kmr_wall_us();
     int err;
 
     since_us = since_us ? since_us : parse_since("30d");
-    err = kmr_ctl_history_load(history, vm, "lns", since_us, 0, ret_error);
+    err = kmr_ctl_history_load(history, vm, "lns", since_us, 0);
     if (!err) {
         kmr_ctl_availability_report(history->events, since_us, now_us, format);
     }
@@ -192,15 +190,15 @@ static int show_availability(struct kmr_ctl_history *history, const char *vm,
 }
 
 /* A VM that kemarid no longer knows still has its history. */
-static int check_vm(const char *vm, char **ret_error)
+static kmr_err check_vm(const char *vm)
 {
     KMR_CTL_HISTORY_AUTO struct kmr_ctl_history history = { 0 };
     int err = kmr_ctl_client_call(KMR_ARGV("status", vm),
-                                  KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error);
+                                  KMR_CTL_CLIENT_WAIT_MS, NULL);
 
-    if (err > 0 && kmr_ctl_history_load(&history, vm, "l", 0, 1, NULL) == 0 &&
+    if (err > 0 &&
+        QUIETLY(kmr_ctl_history_load(&history, vm, "l", 0, 1)) == 0 &&
         history.events->len > 0) {
-        g_clear_pointer(ret_error, g_free);
         return 0;
     }
     return err;
@@ -229,12 +227,12 @@ static int events_main(const struct kmr_ctl_args *args)
         return KMR_CTL_USAGE;
     }
     incidents |= !verbose && args->format == KMR_CTL_TEXT;
-    err = *vm ? check_vm(vm, &error) : 0;
+    err = *vm ? CATCH(&error, check_vm(vm)) : 0;
     if (!err) {
-        err = (availability ? show_availability
-               : incidents
-                   ? show_incidents
-                   : show_events)(&history, vm, since_us, args->format, &error);
+        err = CATCH(&error, (availability ? show_availability
+                             : incidents  ? show_incidents
+                                          : show_events)(&history, vm, since_us,
+                                                        args->format));
     }
     if (history.warning) {
         fprintf(stderr, "kemarictl: %s\n", history.warning);

@@ -53,9 +53,9 @@ static uint64_t add_page(struct kmr_ctl_history *history, char *page)
     return before_us;
 }
 
-int kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
-                         const char *classes, uint64_t since_us, unsigned limit,
-                         char **ret_error)
+kmr_err kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
+                             const char *classes, uint64_t since_us,
+                             unsigned limit)
 {
     g_autofree char *since = g_strdup_printf("%" PRIu64, since_us);
     uint64_t before_us = 0;
@@ -86,9 +86,9 @@ int kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
         }
         if (code != 0) {
             g_clear_pointer(&history->session, kmr_ipc_close);
-            return kmr_ctl_error_set(ret_error, code, "%s",
-                                     code < 0 ? kmr_ctl_client_strerror(code)
-                                              : text);
+            return kmr_ctl_fail(code, "%s",
+                                code < 0 ? kmr_ctl_client_strerror(code)
+                                         : text);
         }
         if (*text && !history->warning) {
             history->warning = g_steal_pointer(&text);
@@ -102,37 +102,34 @@ int kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
 }
 
 /* Details are fetched apart, so that a flood of them hides no failover. */
-static int load_recent(struct kmr_ctl_history *history, const char *vm,
-                       char **ret_error)
+static kmr_err load_recent(struct kmr_ctl_history *history, const char *vm)
 {
-    int err =
-        kmr_ctl_history_load(history, vm, "ln", 0, RECENT_EVENTS, ret_error);
+    int err = kmr_ctl_history_load(history, vm, "ln", 0, RECENT_EVENTS);
     bool has_more = history->has_more && history->events->len > 0;
     uint64_t since_us =
         has_more ? g_array_index(history->events, struct kmr_history_event, 0)
                        .time_us
                  : 0;
 
-    err = err ? err
-              : kmr_ctl_history_load(history, vm, "d", since_us, RECENT_DETAILS,
-                                     ret_error);
+    err =
+        err ? err
+            : kmr_ctl_history_load(history, vm, "d", since_us, RECENT_DETAILS);
     history->has_more = has_more;
     return err;
 }
 
 GPtrArray *kmr_ctl_history_incidents(struct kmr_ctl_history *history,
                                      const char *vm, uint64_t since_us,
-                                     int *ret_err, char **ret_error)
+                                     int *ret_err)
 {
     g_autoptr(GHashTable) seen = g_hash_table_new(g_str_hash, g_str_equal);
     GPtrArray *all, *wanted;
     double cut_s = 0;
 
     *ret_err = since_us == 0
-                   ? load_recent(history, vm, ret_error)
+                   ? load_recent(history, vm)
                    : kmr_ctl_history_load(history, vm, "ldn",
-                                          since_us - MIN(since_us, LEAD_US), 0,
-                                          ret_error);
+                                          since_us - MIN(since_us, LEAD_US), 0);
     if (*ret_err) {
         return NULL;
     }
@@ -162,7 +159,7 @@ json_t *kmr_ctl_history_recent_json(unsigned count)
     json_t *list = json_array();
     int err;
     g_autoptr(GPtrArray) incidents =
-        kmr_ctl_history_incidents(&history, "", 0, &err, NULL);
+        QUIETLY(kmr_ctl_history_incidents(&history, "", 0, &err));
 
     for (unsigned i = 0; incidents && i < incidents->len; i++) {
         if (incidents->len - i <= count) {

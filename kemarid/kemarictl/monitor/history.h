@@ -9,6 +9,7 @@
 #include <glib.h>
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
 #include "state/history_line.h"
 
 /* It must start out zeroed. */
@@ -26,11 +27,11 @@ void kmr_ctl_history_clear(struct kmr_ctl_history *history);
 
 /*
  * Adds the newest events since `since_us`, up to `limit`, which may be 0 for
- * all. `vm` may be "". Returns 0, or sets `ret_error` (error.h).
+ * all. `vm` may be "".
  */
-int kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
-                         const char *classes, uint64_t since_us, unsigned limit,
-                         char **ret_error);
+kmr_err kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
+                             const char *classes, uint64_t since_us,
+                             unsigned limit);
 
 /*
  * Loads the events of `vm` or of all VMs, and returns their incidents
@@ -39,7 +40,7 @@ int kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
  */
 GPtrArray *kmr_ctl_history_incidents(struct kmr_ctl_history *history,
                                      const char *vm, uint64_t since_us,
-                                     int *ret_err, char **ret_error);
+                                     int *ret_err);
 
 /* Returns a new array of the last incidents. After an error, it is empty. */
 json_t *kmr_ctl_history_recent_json(unsigned count);

@@ -356,7 +356,7 @@ static void print_state_usage(void)
 static int metrics_main(const struct kmr_ctl_args *args)
 {
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
-    int err = kmr_ctl_client_get_status(NULL, &status, NULL);
+    int err = QUIETLY(kmr_ctl_client_get_status(NULL, &status));
     json_auto_t *health =
         kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, NULL);
 

@@ -69,8 +69,7 @@ static bool deliver(struct run *run, const json_t *message)
     return run->ok;
 }
 
-static int record_delivery(const json_t *message, const char *time_us,
-                           char **ret_error)
+static kmr_err record_delivery(const json_t *message, const char *time_us)
 {
     g_autofree char *text =
         g_strconcat("sent as ", kmr_ctl_json_str(message, "id"), NULL);
@@ -79,24 +78,21 @@ static int record_delivery(const json_t *message, const char *time_us,
                                         kmr_ctl_json_str(message, "type"),
                                         kmr_ctl_json_str(message, "vm"),
                                         time_us, text),
-                               KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error);
+                               KMR_CTL_CLIENT_WAIT_MS, NULL);
 }
 
-static int send_due(struct run *run, char **ret_error)
+static kmr_err send_due(struct run *run)
 {
     KMR_CTL_HISTORY_AUTO struct kmr_ctl_history history = { 0 };
     uint64_t now_us = kmr_wall_us(), end_ms = kmr_now_ms() + RUN_MAX_MS;
     json_auto_t *messages = NULL;
     bool pending;
     size_t i = 0;
-    int err = kmr_ctl_history_load(
-        &history, "", "l",
-        now_us - MIN(now_us, KMR_CTL_NOTIFICATION_AGE_MAX_US + LEAD_US), 0,
-        ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_history_load(
+        &history, "", "l",
+        now_us - MIN(now_us, KMR_CTL_NOTIFICATION_AGE_MAX_US + LEAD_US), 0));
     messages = kmr_ctl_notification_list(history.events, now_us, &pending);
     for (; i < json_array_size(messages) && !err && !run->timed_out &&
            run->failures < FAILURES_MAX && kmr_now_ms() < end_ms;
@@ -107,7 +103,7 @@ static int send_due(struct run *run, char **ret_error)
 
         json_object_del(message, "time_us");
         if (deliver(run, message)) {
-            err = record_delivery(message, time_us, ret_error);
+            err = record_delivery(message, time_us);
         }
     }
     if (!err && run->failures == 0) {
@@ -132,7 +128,7 @@ static int send_main(const struct kmr_ctl_args *args)
         if (deliver(&run, message)) {
             puts("sent");
         }
-    } else if (send_due(&run, &error) != 0) {
+    } else if (CATCH(&error, send_due(&run)) != 0) {
         return kmr_ctl_error_exit_status(error);
     }
     return run.failures > 0 ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
@@ -155,10 +151,10 @@ KMR_CTL_COMMAND(send_notifications) = {
 static int notify_main(const struct kmr_ctl_args *args)
 {
     g_autofree char *error = NULL;
-    int err =
-        kmr_ctl_client_call(KMR_ARGV("notify"),
-                            COMMAND_TIMEOUT_S * 1000 + KMR_CTL_CLIENT_WAIT_MS,
-                            NULL, &error);
+    int err = CATCH(&error, kmr_ctl_client_call(KMR_ARGV("notify"),
+                                                COMMAND_TIMEOUT_S * 1000 +
+                                                    KMR_CTL_CLIENT_WAIT_MS,
+                                                NULL));
 
     if (!err && args->format == KMR_CTL_TEXT) {
         puts("notify_command has accepted a test message.");

@@ -500,7 +500,7 @@ static int explain_unknown(const char *name)
         kmr_ctl_diagnosis_text_print(diagnosis, NULL);
         return kmr_ctl_root_cause_verdict(diagnosis);
     }
-    if (kmr_ctl_definition_load(name, &vm.definition, NULL) == 0) {
+    if (QUIETLY(kmr_ctl_definition_load(name, &vm.definition)) == 0) {
         printf(
             "%s is only defined so far; to boot it, run: kemarictl start %s\n",
             name, name);

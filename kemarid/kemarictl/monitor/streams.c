@@ -63,7 +63,7 @@ static int streams_main(const struct kmr_ctl_args *args)
     json_auto_t *root = json_pack("{s:o}", "pairs", pairs);
     const char *node;
 
-    if (kmr_ctl_nodes_run("streams", NULL, &results, &error) != 0) {
+    if (CATCH(&error, kmr_ctl_nodes_run("streams", NULL, &results)) != 0) {
         return kmr_ctl_error_exit_status(error);
     }
     json_object_foreach(results, node, result) {

@@ -10,7 +10,7 @@
 #include "kemarictl/vm/protection.h"
 #include "kemarictl/vm/virtual_domain.h"
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_move_disk *move = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
@@ -18,19 +18,17 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (!op->resuming) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "%s has no unfinished operation", vm->name);
+        return kmr_ctl_fail(-ENOENT, "%s has no unfinished operation",
+                            vm->name);
     }
     if (vm->unfinished.enforced) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
-    if ((err = kmr_ctl_virtual_domain_is_moving(vm->name, ret_error))) {
-        return err < 0 ? err : kmr_ctl_operation_refuse(op, ret_error);
+    if ((err = kmr_ctl_virtual_domain_is_moving(vm->name))) {
+        return err < 0 ? err : kmr_ctl_operation_refuse(op);
     }
-    if ((err = kmr_ctl_device_change_check_cancel(op, ret_error)) ||
-        (err = kmr_ctl_grow_cancel(op, false, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_device_change_check_cancel(op));
+    TRY(kmr_ctl_grow_cancel(op, false));
     if (moves) {
         kmr_ctl_move_disk_plan_undo(op);
     }
@@ -60,24 +58,21 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 }
 
 /* The runner deletes the record. */
-static int cancel(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err cancel(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_move_disk *move = op->state;
     int err;
 
     if (move->back) {
-        err = kmr_ctl_operation_watch_guests(op, ret_error);
-        return err ? err : kmr_ctl_move_disk_undo(op, ret_error);
+        TRY(kmr_ctl_operation_watch_guests(op));
+        return kmr_ctl_move_disk_undo(op);
     }
-    if ((err = kmr_ctl_grow_cancel(op, true, ret_error)) ||
-        (err = kmr_ctl_virtual_domain_end(op->vm.name, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_grow_cancel(op, true));
+    TRY(kmr_ctl_virtual_domain_end(op->vm.name));
     if (op->vm.definition) {
         kmr_ctl_restore_image_remove_unpacked(op->vm.definition->xml);
     }
-    err =
-        op->vm.suspended_s ? kmr_ctl_protection_resume(&op->vm, ret_error) : 0;
+    err = op->vm.suspended_s ? kmr_ctl_protection_resume(&op->vm) : 0;
     if (!err) {
         printf("The %s of %s is given up\n", op->vm.unfinished.command,
                op->vm.name);

@@ -29,20 +29,19 @@ static void set_medium(xmlNode *drive, const char *path)
     }
 }
 
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
     return kmr_ctl_command_flag(op->args, "--eject") == !op->args->operands[2]
                ? 0
-               : kmr_ctl_error_set(ret_error, -EINVAL,
-                                   "cd needs either a file or --eject");
+               : kmr_ctl_fail(-EINVAL, "cd needs either a file or --eject");
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     const char *target = op->args->operands[1], *file = op->args->operands[2];
     g_autofree char *path = file ? g_canonicalize_filename(file, NULL) : NULL;
     struct kmr_ctl_device_change *change = op->state;
-    int err = kmr_ctl_device_change_begin(op, ret_error);
+    int err = kmr_ctl_device_change_begin(op);
     xmlNode *live, *defined, *source;
 
     if (err) {
@@ -52,16 +51,15 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     defined = kmr_ctl_device_change_find(change->defined, target);
     if (!kmr_xml_prop_is(live, "device", "cdrom") ||
         !kmr_xml_prop_is(defined, "device", "cdrom")) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
-            "%s has no CD drive %s; see: kemarictl dumpxml %s", change->vm,
-            target, change->vm);
+        return kmr_ctl_fail(-ENOENT,
+                            "%s has no CD drive %s; see: kemarictl dumpxml %s",
+                            change->vm, target, change->vm);
     }
     if (path && g_file_test(path, G_FILE_TEST_EXISTS) &&
         !g_file_test(path, G_FILE_TEST_IS_REGULAR)) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "%s is not a regular file; make an ISO image of it", path);
+        return kmr_ctl_fail(-EINVAL,
+                            "%s is not a regular file; make an ISO image of it",
+                            path);
     }
     printf("Plan: drive %s of %s gets %s.\n", target, change->vm,
            path ? path : "no medium");
@@ -69,32 +67,31 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     change->done = path ? kmr_xml_prop_is(source, "file", path) : !source;
     set_medium(live, path);
     set_medium(defined, path);
-    if ((err = kmr_ctl_device_change_store(change, false, ret_error)) ||
-        !path ||
-        (err = kmr_ctl_device_change_provision(change, false, ret_error))) {
+    if ((err = kmr_ctl_device_change_store(change, false)) || !path ||
+        (err = kmr_ctl_device_change_provision(change, false))) {
         return err;
     }
-    return kmr_ctl_checksum_compare_disk(op->vm.definition, defined, ret_error);
+    return kmr_ctl_checksum_compare_disk(op->vm.definition, defined);
 }
 
-static int change_medium(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err change_medium(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_device_change *change = op->state;
     const char *target = op->args->operands[1];
     int err = op->args->operands[2]
-                  ? kmr_ctl_device_change_provision(change, true, ret_error)
+                  ? kmr_ctl_device_change_provision(change, true)
                   : 0;
 
     if (!err && !change->done &&
-        !(err = kmr_ctl_device_change_suspend(change, ret_error))) {
+        !(err = kmr_ctl_device_change_suspend(change))) {
         printf("Changing the medium of %s\n", target);
         err = kmr_ctl_device_change_virsh(
             change,
             KMR_ARGV("update-device", "--live", change->vm, "/dev/stdin"),
-            kmr_ctl_device_change_find(change->live, target), NULL, ret_error);
+            kmr_ctl_device_change_find(change->live, target), NULL);
     }
-    err = err ? err : kmr_ctl_device_change_store(change, true, ret_error);
-    return kmr_ctl_device_change_end(change, err, ret_error);
+    err = err ? err : kmr_ctl_device_change_store(change, true);
+    return kmr_ctl_device_change_end(change, err);
 }
 
 static const struct kmr_ctl_option options[] = {

@@ -113,9 +113,9 @@ static void close_session(struct console *console)
     g_byte_array_set_size(console->input, 0);
 }
 
-static int open_session(struct console *console,
-                        const struct kmr_info_instance *primary,
-                        const char *local, char **ret_error)
+static kmr_err open_session(struct console *console,
+                            const struct kmr_info_instance *primary,
+                            const char *local)
 {
     bool force = console->force;
 
@@ -128,17 +128,16 @@ static int open_session(struct console *console,
     console->opened_ms = kmr_now_ms();
     console->force = console->waiting = false;
     return kmr_ctl_console_session_open(&console->session, console->uri,
-                                        console->domain, force, ret_error);
+                                        console->domain, force);
 }
 
-static int explain_failure(const struct console *console, const char *local,
-                           char **ret_error)
+static kmr_err explain_failure(const struct console *console, const char *local)
 {
     const char *node = console->node;
 
     if (console->connected) {
-        return kmr_ctl_error_set(
-            ret_error, -EIO,
+        return kmr_ctl_fail(
+            -EIO,
             "cannot open the console of %s on %s: %s\nIf somebody else has it, "
             "add --force. If the guest has no <console type='pty'/>, add one "
             "with `kemarictl edit`, or "
@@ -146,11 +145,11 @@ static int explain_failure(const struct console *console, const char *local,
             console->vm, node, console->messages, console->vm);
     }
     if (strcmp(node, local) == 0) {
-        return kmr_ctl_error_set(ret_error, -EIO, "cannot connect to %s: %s",
-                                 console->uri, console->messages);
+        return kmr_ctl_fail(-EIO, "cannot connect to %s: %s", console->uri,
+                            console->messages);
     }
-    return kmr_ctl_error_set(
-        ret_error, -EIO,
+    return kmr_ctl_fail(
+        -EIO,
         "%s runs on %s, where libvirt cannot be reached: %s\nTo allow %s, %s"
         "set remote_uri in the section [libvirt] of " KMR_CTL_CONFIG_FILE
         ". Or run this command on %s.",
@@ -163,11 +162,11 @@ static int explain_failure(const struct console *console, const char *local,
 }
 
 /* Without a reply of kemarid, an open session goes on. */
-static int follow(struct console *console, char **ret_error)
+static kmr_err follow(struct console *console)
 {
     json_auto_t *reply = NULL;
-    int err = kmr_ctl_client_call(KMR_ARGV("status", console->vm),
-                                  STATUS_TIMEOUT_MS, &reply, NULL);
+    int err = QUIETLY(kmr_ctl_client_call(KMR_ARGV("status", console->vm),
+                                          STATUS_TIMEOUT_MS, &reply));
     KMR_INFO_AUTO struct kmr_info_status *status =
         kmr_info_status_new(err ? NULL : reply);
     const struct kmr_info_pair *pair =
@@ -177,7 +176,7 @@ static int follow(struct console *console, char **ret_error)
                 !g_str_equal(pair->primary.run_state, "prelaunch");
 
     if (runs && strcmp(pair->primary.instance, console->instance) != 0) {
-        return open_session(console, &pair->primary, status->node, ret_error);
+        return open_session(console, &pair->primary, status->node);
     }
     if (console->session.pid != 0) {
         return 0;
@@ -194,8 +193,8 @@ static int follow(struct console *console, char **ret_error)
         return 0;
     }
     return console->may_reopen || console->waiting
-               ? open_session(console, &pair->primary, status->node, ret_error)
-               : explain_failure(console, status->node, ret_error);
+               ? open_session(console, &pair->primary, status->node)
+               : explain_failure(console, status->node);
 }
 
 /* ---- Passing the bytes ---- */
@@ -244,7 +243,7 @@ static bool wants_input(const struct console *console)
              kmr_ctl_console_session_is_ready(&console->session)));
 }
 
-static int relay(struct console *console, int signals, char **ret_error)
+static kmr_err relay(struct console *console, int signals)
 {
     uint64_t due_ms = 0;
     int err = 0;
@@ -267,7 +266,7 @@ static int relay(struct console *console, int signals, char **ret_error)
         }
         console->done |= fds[0].revents != 0;
         if (!console->done && kmr_now_ms() >= due_ms) {
-            err = follow(console, ret_error);
+            err = follow(console);
             due_ms = kmr_now_ms() + POLL_MS;
         }
     }
@@ -275,7 +274,7 @@ static int relay(struct console *console, int signals, char **ret_error)
 }
 
 /* A signal stays pending until the terminal is restored, and then acts. */
-static int attach(struct console *console, char **ret_error)
+static kmr_err attach(struct console *console)
 {
     static const int numbers[] = { SIGHUP, SIGINT, SIGQUIT, SIGPIPE, SIGTERM };
     KMR_CTL_FD_AUTO int signals = -1;
@@ -295,7 +294,7 @@ static int attach(struct console *console, char **ret_error)
         cfmakeraw(&raw);
         tcsetattr(STDIN_FILENO, TCSANOW, &raw);
     }
-    err = relay(console, signals, ret_error);
+    err = relay(console, signals);
     close_session(console);
     if (console->on_terminal) {
         tcsetattr(STDIN_FILENO, TCSANOW, &saved);
@@ -311,28 +310,28 @@ static int attach(struct console *console, char **ret_error)
 static char *domain_of(const char *vm)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    struct kmr_domxml *dom = kmr_ctl_definition_get(vm, &definition, NULL) == 0
-                                 ? kmr_ctl_definition_conflict_parse(definition)
-                                 : NULL;
+    struct kmr_domxml *dom =
+        QUIETLY(kmr_ctl_definition_get(vm, &definition)) == 0
+            ? kmr_ctl_definition_conflict_parse(definition)
+            : NULL;
     char *domain = g_strdup(dom ? kmr_domxml_uuid(dom) : vm);
 
     kmr_domxml_free(dom);
     return domain;
 }
 
-static int check(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err check(struct kmr_ctl_vm *vm)
 {
     int err = kmr_text_is_name(vm->name)
-                  ? kmr_ctl_vm_refresh(vm, ret_error)
-                  : kmr_ctl_error_set(ret_error, -EINVAL, "invalid VM name: %s",
-                                      vm->name);
+                  ? kmr_ctl_vm_refresh(vm)
+                  : kmr_ctl_fail(-EINVAL, "invalid VM name: %s", vm->name);
 
     /* A guest that is being taken over has no primary for a moment. */
     if (err || vm->primary[0] || vm->standby[0]) {
         return err;
     }
-    kmr_ctl_vm_load(vm, NULL);
-    return kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_GUEST, ret_error);
+    QUIETLY(kmr_ctl_vm_load(vm));
+    return kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_GUEST);
 }
 
 static int console_main(const struct kmr_ctl_args *args)
@@ -345,11 +344,11 @@ static int console_main(const struct kmr_ctl_args *args)
         .input = input,
     };
     g_autofree char *error = NULL;
-    int err = check(&vm, &error), status;
+    int err = CATCH(&error, check(&vm)), status;
 
     if (!err) {
         console.domain = domain_of(vm.name);
-        attach(&console, &error);
+        CATCH(&error, attach(&console));
     }
     g_free(console.domain);
     g_free(console.uri);

@@ -34,9 +34,9 @@ static G_GNUC_NORETURN void run_virsh(int log, const char *uri,
     _exit(1);
 }
 
-int kmr_ctl_console_session_open(struct kmr_ctl_console_session *session,
-                                 const char *uri, const char *domain,
-                                 bool force, char **ret_error)
+kmr_err kmr_ctl_console_session_open(struct kmr_ctl_console_session *session,
+                                     const char *uri, const char *domain,
+                                     bool force)
 {
     g_autofree char *commands =
         g_strdup_printf("echo --err " MARK "; console --domain %s%s", domain,
@@ -53,8 +53,7 @@ int kmr_ctl_console_session_open(struct kmr_ctl_console_session *session,
         if (log >= 0) {
             close(log);
         }
-        return kmr_ctl_error_set(ret_error, err, "cannot run virsh: %s",
-                                 strerror(-err));
+        return kmr_ctl_fail(err, "cannot run virsh: %s", strerror(-err));
     }
     fcntl(pty, F_SETFL, O_NONBLOCK);
     *session = (struct kmr_ctl_console_session){ pid, pty, log };

@@ -10,6 +10,8 @@
 
 #include <sys/types.h>
 
+#include "kemarictl/util/error.h"
+
 struct kmr_ctl_console_session {
     pid_t pid; /* 0 unless the session is open */
     int pty;   /* the master, which does not block */
@@ -20,9 +22,9 @@ struct kmr_ctl_console_session {
  * Opens a session to `domain`, a UUID or a name that needs no quotes. With
  * `force`, it ends another user's. Follows error.h.
  */
-int kmr_ctl_console_session_open(struct kmr_ctl_console_session *session,
-                                 const char *uri, const char *domain,
-                                 bool force, char **ret_error);
+kmr_err kmr_ctl_console_session_open(struct kmr_ctl_console_session *session,
+                                     const char *uri, const char *domain,
+                                     bool force);
 
 /* Returns true once virsh passes its input on. It discards any earlier one. */
 bool kmr_ctl_console_session_is_ready(

@@ -24,13 +24,13 @@
 
 /* ---- Devices in a domain XML ---- */
 
-static int parse(const char *xml, struct kmr_domxml **ret_dom, char **ret_error)
+static kmr_err parse(const char *xml, struct kmr_domxml **ret_dom)
 {
     struct kmr_domxml_error error = { 0 };
     int err = kmr_domxml_read_text(xml, strlen(xml), "the domain XML", ret_dom,
                                    &error);
 
-    return err ? kmr_ctl_error_set(ret_error, err, "%s", error.text) : 0;
+    return err ? kmr_ctl_fail(err, "%s", error.text) : 0;
 }
 
 xmlNode *kmr_ctl_device_change_devices(const struct kmr_domxml *dom)
@@ -64,13 +64,13 @@ xmlNode *kmr_ctl_device_change_find(const struct kmr_domxml *dom,
     return NULL;
 }
 
-int kmr_ctl_device_change_select(struct kmr_ctl_device_change *change,
-                                 const char *name, char **ret_error)
+kmr_err kmr_ctl_device_change_select(struct kmr_ctl_device_change *change,
+                                     const char *name)
 {
     g_strlcpy(change->name, name, sizeof(change->name));
     if (g_ascii_strcasecmp(name, KMR_DOMXML_TPM_TARGET) == 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "%s is the TPM state image, which cannot change while "
             "the VM runs",
             name);
@@ -84,8 +84,7 @@ static void on_file_error(const xmlNode *node, const char *text, void *errors)
     g_string_append_printf(errors, "\n%s", text);
 }
 
-int kmr_ctl_device_change_prepare(struct kmr_ctl_device_change *change,
-                                  char **ret_error)
+kmr_err kmr_ctl_device_change_prepare(struct kmr_ctl_device_change *change)
 {
     const struct kmr_ctl_vm *vm = &change->op->vm;
     struct kmr_domxml_pair plain = {
@@ -101,20 +100,16 @@ int kmr_ctl_device_change_prepare(struct kmr_ctl_device_change *change,
     g_strlcpy(plain.instance, vm->instance, sizeof(plain.instance));
     err = kmr_domxml_derive(change->defined, NULL, &plain, &xml);
     if (err) {
-        return kmr_ctl_error_set(ret_error, err,
-                                 "cannot generate the domain XML: %s",
-                                 strerror(-err));
+        return kmr_ctl_fail(err, "cannot generate the domain XML: %s",
+                            strerror(-err));
     }
-    if ((err = parse(xml, &dom, ret_error))) {
-        return err;
-    }
+    TRY(parse(xml, &dom));
     device = kmr_ctl_device_change_find(dom, change->name);
     if (kmr_xml_is(device, "disk") &&
         kmr_domfile_guard_prepare(xmlDocGetRootElement(device->doc),
                                   on_file_error, errors) != 0) {
-        err = kmr_ctl_error_set(ret_error, -EINVAL,
-                                "%s cannot get the disk %s:%s", change->vm,
-                                change->name, errors->str);
+        err = kmr_ctl_fail(-EINVAL, "%s cannot get the disk %s:%s", change->vm,
+                           change->name, errors->str);
     }
     change->device = xmlDocCopyNode(device, kmr_domxml_doc(change->defined), 1);
     kmr_domxml_free(dom);
@@ -123,9 +118,9 @@ int kmr_ctl_device_change_prepare(struct kmr_ctl_device_change *change,
 
 /* ---- libvirt and the cluster ---- */
 
-int kmr_ctl_device_change_virsh(const struct kmr_ctl_device_change *change,
-                                const char *const *args, xmlNode *device,
-                                char **ret_out, char **ret_error)
+kmr_err kmr_ctl_device_change_virsh(const struct kmr_ctl_device_change *change,
+                                    const char *const *args, xmlNode *device,
+                                    char **ret_out)
 {
     const struct kmr_ctl_vm *vm = &change->op->vm;
     xmlBuffer *buffer = xmlBufferCreate();
@@ -137,31 +132,27 @@ int kmr_ctl_device_change_virsh(const struct kmr_ctl_device_change *change,
     input = g_strdup((const char *)xmlBufferContent(buffer));
     xmlBufferFree(buffer);
     if (vm->runs_here) {
-        return kmr_ctl_program_virsh(args, input, VIRSH_TIMEOUT_MS, ret_out,
-                                     ret_error);
+        return kmr_ctl_program_virsh(args, input, VIRSH_TIMEOUT_MS, ret_out);
     }
-    return kmr_ctl_nodes_virsh(vm->primary, args, input, ret_out, ret_error);
+    return kmr_ctl_nodes_virsh(vm->primary, args, input, ret_out);
 }
 
-int kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change,
-                                 char **ret_error)
+kmr_err kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change)
 {
     g_autofree char *xml = NULL;
     struct kmr_domxml *live;
-    int err = kmr_ctl_device_change_virsh(change,
-                                          KMR_ARGV("dumpxml", "--migratable",
-                                                   change->vm),
-                                          NULL, &xml, ret_error);
+    int err = kmr_ctl_device_change_virsh(
+        change, KMR_ARGV("dumpxml", "--migratable", change->vm), NULL, &xml);
 
-    if (!err && !(err = parse(xml, &live, ret_error))) {
+    if (!err && !(err = parse(xml, &live))) {
         kmr_domxml_free(change->live);
         change->live = live;
     }
     return err;
 }
 
-int kmr_ctl_device_change_provision(const struct kmr_ctl_device_change *change,
-                                    bool apply, char **ret_error)
+kmr_err kmr_ctl_device_change_provision(
+    const struct kmr_ctl_device_change *change, bool apply)
 {
     g_autofree char *xml = kmr_edit_serialize(kmr_domxml_doc(change->defined));
     struct kmr_ctl_provision provision = change->provision;
@@ -171,38 +162,35 @@ int kmr_ctl_device_change_provision(const struct kmr_ctl_device_change *change,
     }
     provision.xml = xml;
     provision.apply = apply;
-    return kmr_ctl_provision(&provision, ret_error);
+    return kmr_ctl_provision(&provision);
 }
 
-int kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
-                                bool apply, char **ret_error)
+kmr_err kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
+                                    bool apply)
 {
     g_autofree char *xml = kmr_edit_serialize(kmr_domxml_doc(change->defined));
     struct kmr_ctl_definition definition = *change->op->vm.definition;
-    int err;
 
     definition.xml = xml;
     if (apply) {
         puts("Updating the definition");
         change->op->unfinished = true;
-        return kmr_ctl_definition_set(&definition, ret_error);
+        return kmr_ctl_definition_set(&definition);
     }
-    err = kmr_ctl_definition_validate(&definition, ret_error);
-    return err ? err
-               : kmr_ctl_definition_conflict_check(&definition, ret_error);
+    TRY(kmr_ctl_definition_validate(&definition));
+    return kmr_ctl_definition_conflict_check(&definition);
 }
 
-int kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change,
-                                  char **ret_error)
+kmr_err kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change)
 {
     struct kmr_ctl_vm *vm = &change->op->vm;
     g_autofree char *instance = g_strdup(vm->instance);
-    int err = kmr_ctl_protection_suspend(vm, SUSPENSION_S, ret_error);
+    int err = kmr_ctl_protection_suspend(vm, SUSPENSION_S);
 
     change->suspended = !err;
     if (!err && strcmp(vm->instance, instance) != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EAGAIN,
+        return kmr_ctl_fail(
+            -EAGAIN,
             "%s has moved or was restarted meanwhile; run this command again",
             vm->name);
     }
@@ -211,12 +199,11 @@ int kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change,
 
 /* ---- The frame ---- */
 
-int kmr_ctl_device_change_load(struct kmr_ctl_operation *op,
-                               struct kmr_ctl_device_change *change,
-                               char **ret_error)
+kmr_err kmr_ctl_device_change_load(struct kmr_ctl_operation *op,
+                                   struct kmr_ctl_device_change *change)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err = parse(vm->definition->xml, &change->defined, ret_error);
+    int err = parse(vm->definition->xml, &change->defined);
 
     change->op = op;
     change->vm = vm->name;
@@ -224,26 +211,27 @@ int kmr_ctl_device_change_load(struct kmr_ctl_operation *op,
     change->provision.replicated =
         vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
     change->provision.disk = "";
-    return err ? err : kmr_ctl_device_change_reload(change, ret_error);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_device_change_reload(change);
 }
 
-int kmr_ctl_device_change_begin(struct kmr_ctl_operation *op, char **ret_error)
+kmr_err kmr_ctl_device_change_begin(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
     /* The change of another device would hide the unfinished one. */
     if (op->resuming && strcmp(op->record.finish, vm->unfinished.finish) != 0 &&
         strcmp(op->record.finish, vm->unfinished.undo) != 0) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     op->unfinished = op->resuming;
-    err = kmr_ctl_protection_check_memory(vm, vm->standby, ret_error);
-    return err ? err : kmr_ctl_device_change_load(op, op->state, ret_error);
+    TRY(kmr_ctl_protection_check_memory(vm, vm->standby));
+    return kmr_ctl_device_change_load(op, op->state);
 }
 
-int kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err,
-                              char **ret_error)
+kmr_err kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err)
 {
     struct kmr_ctl_operation *op = change->op;
     int resumed = 0;
@@ -251,10 +239,14 @@ int kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err,
     /* A success also ends the suspension that a killed run has left. */
     if (!err || change->suspended) {
         printf("Resuming the protection of %s\n", change->vm);
-        resumed = kmr_ctl_protection_resume(&op->vm, err ? NULL : ret_error);
+        resumed = err ? QUIETLY(kmr_ctl_protection_resume(&op->vm))
+                      : kmr_ctl_protection_resume(&op->vm);
     }
     op->await_protection = op->vm.resource.clone[0];
-    return err ? err : resumed;
+    if (err) {
+        return err;
+    }
+    return resumed;
 }
 
 /* Returns the device of an unfinished hotplug whose data `node` may lack. */
@@ -283,11 +275,11 @@ char *kmr_ctl_device_change_unfilled(const char *vm, const char *node)
     const xmlNode *disk;
     const char *name;
 
-    if (kmr_ctl_unfinished_get(vm, &unfinished, NULL) != 0 ||
+    if (QUIETLY(kmr_ctl_unfinished_get(vm, &unfinished)) != 0 ||
         !(name = doubtful_device(&unfinished, node)) ||
-        kmr_ctl_definition_load(vm, &definition, NULL) != 0 ||
+        QUIETLY(kmr_ctl_definition_load(vm, &definition)) != 0 ||
         definition->storage != KMR_CTL_STORAGE_REPLICATED ||
-        parse(definition->xml, &dom, NULL) != 0) {
+        QUIETLY(parse(definition->xml, &dom)) != 0) {
         return NULL;
     }
     disk = kmr_ctl_device_change_find(dom, name);
@@ -302,7 +294,7 @@ char *kmr_ctl_device_change_unfilled(const char *vm, const char *node)
 }
 
 /* Without the record, a boot would not leave out an unfilled disk. */
-static int check_cancel_stopped(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err check_cancel_stopped(const struct kmr_ctl_vm *vm)
 {
     const char *node = kmr_ctl_vm_data_node(vm);
     const char *name = node ? doubtful_device(&vm->unfinished, node) : NULL;
@@ -310,14 +302,13 @@ static int check_cancel_stopped(const struct kmr_ctl_vm *vm, char **ret_error)
     /* A VM that fails to boot may need `kemarictl edit`. */
     return !name || vm->resource.enabled
                ? 0
-               : kmr_ctl_error_set(ret_error, -EBUSY,
-                                   "only a boot shows whether %s has %s; first "
-                                   "run: kemarictl start %s",
-                                   vm->name, name, vm->name);
+               : kmr_ctl_fail(-EBUSY,
+                              "only a boot shows whether %s has %s; first "
+                              "run: kemarictl start %s",
+                              vm->name, name, vm->name);
 }
 
-int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
-                                       char **ret_error)
+kmr_err kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
     struct kmr_ctl_device_change change = { 0 };
@@ -325,18 +316,18 @@ int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
     int err;
 
     if (!vm->primary[0]) {
-        return check_cancel_stopped(vm, ret_error);
+        return check_cancel_stopped(vm);
     }
     if (!vm->definition || !g_strv_contains(KMR_ARGV("attach", "detach"),
                                             vm->unfinished.command)) {
         return 0;
     }
-    err = kmr_ctl_device_change_load(op, &change, ret_error);
+    err = kmr_ctl_device_change_load(op, &change);
     while (!err && (disk = kmr_domxml_next_writable(change.defined, disk))) {
         if (kmr_ctl_device_change_name(disk, change.name) &&
             !kmr_ctl_device_change_find(change.live, change.name)) {
-            err = kmr_ctl_error_set(
-                ret_error, -EBUSY,
+            err = kmr_ctl_fail(
+                -EBUSY,
                 "%s lacks the disk %s of its definition, and could boot with "
                 "an empty or stale image of it; "
                 "run: kemarictl detach %s %s",

@@ -20,6 +20,7 @@
 
 #include "hypervisor/domxml.h"
 #include "kemarictl/define/provision.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/operation.h"
 
 #define KMR_CTL_CHANGE_NAME_MAX 32
@@ -53,23 +54,21 @@ struct kmr_ctl_device_change {
 void kmr_ctl_device_change_clear(void *state);
 
 /* Fills in the zeroed `change` for the operation's running VM. */
-int kmr_ctl_device_change_load(struct kmr_ctl_operation *op,
-                               struct kmr_ctl_device_change *change,
-                               char **ret_error);
+kmr_err kmr_ctl_device_change_load(struct kmr_ctl_operation *op,
+                                   struct kmr_ctl_device_change *change);
 
 /* Begins the phase `check`, and fills in the operation's state. */
-int kmr_ctl_device_change_begin(struct kmr_ctl_operation *op, char **ret_error);
+kmr_err kmr_ctl_device_change_begin(struct kmr_ctl_operation *op);
 
 /* Ends the phase `run`, whose result is `err`, and resumes the protection. */
-int kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err,
-                              char **ret_error);
+kmr_err kmr_ctl_device_change_end(struct kmr_ctl_device_change *change,
+                                  int err);
 
 /*
  * Fails if the unfinished operation has left a writable disk in the definition
  * that the running guest lacks. Nothing replicates such a disk.
  */
-int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
-                                       char **ret_error);
+kmr_err kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op);
 
 /*
  * Returns the target of a disk to g_free() that a boot on `node` must omit,
@@ -79,8 +78,8 @@ int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
 char *kmr_ctl_device_change_unfilled(const char *vm, const char *node);
 
 /* Sets `change->name`, unless that is the TPM state image. */
-int kmr_ctl_device_change_select(struct kmr_ctl_device_change *change,
-                                 const char *name, char **ret_error);
+kmr_err kmr_ctl_device_change_select(struct kmr_ctl_device_change *change,
+                                     const char *name);
 
 /* Returns the <devices> of `dom`. */
 xmlNode *kmr_ctl_device_change_devices(const struct kmr_domxml *dom);
@@ -94,36 +93,33 @@ xmlNode *kmr_ctl_device_change_find(const struct kmr_domxml *dom,
                                     const char *name);
 
 /* Reads `change->live` again. Its old nodes become invalid. */
-int kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change,
-                                 char **ret_error);
+kmr_err kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change);
 
 /* Calls kmr_ctl_provision() with `change->defined`. */
-int kmr_ctl_device_change_provision(const struct kmr_ctl_device_change *change,
-                                    bool apply, char **ret_error);
+kmr_err kmr_ctl_device_change_provision(
+    const struct kmr_ctl_device_change *change, bool apply);
 
 /*
  * Stores `change->defined` as the definition. Without `apply`, only validates.
  */
-int kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
-                                bool apply, char **ret_error);
+kmr_err kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
+                                    bool apply);
 
 /* Suspends the protection, and checks that the guest has not moved. */
-int kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change,
-                                  char **ret_error);
+kmr_err kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change);
 
 /*
  * Runs virsh with `args` on the primary's node, with the optional `device` as
  * its input. Returns what kmr_ctl_program_virsh() does. `ret_out` is optional.
  */
-int kmr_ctl_device_change_virsh(const struct kmr_ctl_device_change *change,
-                                const char *const *args, xmlNode *device,
-                                char **ret_out, char **ret_error);
+kmr_err kmr_ctl_device_change_virsh(const struct kmr_ctl_device_change *change,
+                                    const char *const *args, xmlNode *device,
+                                    char **ret_out);
 
 /*
  * Sets `change->device` to the defined device as kemarid would start it. A disk
  * first gets the same check of its files, on this node.
  */
-int kmr_ctl_device_change_prepare(struct kmr_ctl_device_change *change,
-                                  char **ret_error);
+kmr_err kmr_ctl_device_change_prepare(struct kmr_ctl_device_change *change);
 
 #endif

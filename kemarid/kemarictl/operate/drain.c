@@ -112,30 +112,27 @@ static const char *find_obstacle(const json_t *overview,
 }
 
 /* An unfinished operation may have to boot its VM on `node`. */
-static int check_operations(const json_t *overview, const char *node,
-                            char **ret_error)
+static kmr_err check_operations(const json_t *overview, const char *node)
 {
     const json_t *all = json_object_get(overview, "operations");
     const json_t *found = kmr_ctl_json_find(all, "node", node);
 
     found = found ? found : kmr_ctl_json_find(all, "node", "");
-    return found ? kmr_ctl_error_set(ret_error, -EBUSY,
-                                     "%s cannot be drained now: %s", node,
-                                     kmr_ctl_json_str(found, "text"))
+    return found ? kmr_ctl_fail(-EBUSY, "%s cannot be drained now: %s", node,
+                                kmr_ctl_json_str(found, "text"))
                  : 0;
 }
 
 /* The error has a line for each obstacle. */
-static int check_guests(const json_t *overview, const char *node,
-                        char **ret_error)
+static kmr_err check_guests(const json_t *overview, const char *node)
 {
     KMR_INFO_AUTO struct kmr_info_status *status =
         kmr_info_status_new(overview);
     g_autoptr(GString) errors = g_string_new(NULL);
 
     if (kmr_ctl_json_is(find_host(overview, node), "state", "maintenance")) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        return kmr_ctl_fail(
+            -EBUSY,
             "Pacemaker moves nothing in maintenance mode; end that first");
     }
     KMR_INFO_EACH(pair, status->pairs) {
@@ -147,9 +144,8 @@ static int check_guests(const json_t *overview, const char *node,
         }
     }
     if (errors->len > 0) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "%s cannot be drained now:%s", node,
-                                 errors->str);
+        return kmr_ctl_fail(-EBUSY, "%s cannot be drained now:%s", node,
+                            errors->str);
     }
     return 0;
 }
@@ -196,8 +192,7 @@ static void obey_cancel(void *data)
     }
 }
 
-static int ask(struct kmr_ctl_operation *op, void (*idle)(void *op),
-               char **ret_error)
+static kmr_err ask(struct kmr_ctl_operation *op, void (*idle)(void *op))
 {
     const char *node = op->args->operands[0];
 
@@ -207,8 +202,8 @@ static int ask(struct kmr_ctl_operation *op, void (*idle)(void *op),
         return 0;
     }
     kmr_ctl_operation_asks_for(op->args, ACCEPT);
-    return kmr_ctl_error_set(
-        ret_error, -ECANCELED,
+    return kmr_ctl_fail(
+        -ECANCELED,
         "%s stays in service; to accept the time without protection, run: "
         "kemarictl drain %s " ACCEPT,
         node, node);
@@ -255,7 +250,7 @@ static bool print_stranded(struct drain *drain, const json_t *overview,
     return json_object_size(drain->stranded) > known;
 }
 
-static int print_plan(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err print_plan(struct kmr_ctl_operation *op)
 {
     const char *node = op->args->operands[0];
     struct drain *drain = op->state;
@@ -277,7 +272,7 @@ static int print_plan(struct kmr_ctl_operation *op, char **ret_error)
     kmr_ctl_hosts_warn_of_shutdown(node);
     if ((print_stranded(drain, drain->checked, node) ||
          json_object_size(drain->accepted) > 0) &&
-        ask(op, obey_cancel, ret_error) != 0) {
+        ask(op, obey_cancel) != 0) {
         return -ECANCELED;
     }
     printf("%s can be drained\n", node);
@@ -299,7 +294,7 @@ static void request_moves(struct drain *drain,
     drain->renewed_ms = kmr_now_ms();
     g_strlcpy(request.from, node, sizeof(request.from));
     KMR_INFO_EACH(pair, status->pairs) {
-        kmr_ctl_move_request(pair->name, &request, NULL);
+        QUIETLY(kmr_ctl_move_request(pair->name, &request));
     }
 }
 
@@ -336,9 +331,9 @@ static bool is_stuck(struct drain *drain, const struct kmr_info_pair *pair)
 }
 
 /* Keeps the VM in `moving` until it is protected elsewhere, or is given up. */
-static int follow(struct kmr_ctl_operation *op,
-                  const struct kmr_info_pair *pair, struct kmr_ctl_wait *wait,
-                  char **ret_error)
+static kmr_err follow(struct kmr_ctl_operation *op,
+                      const struct kmr_info_pair *pair,
+                      struct kmr_ctl_wait *wait)
 {
     const char *node = op->args->operands[0];
     const char *vm = pair->name;
@@ -362,7 +357,7 @@ static int follow(struct kmr_ctl_operation *op,
     } else if (is_stuck(drain, pair) && protected) {
         print_exposure(pair, node);
         json_object_set_new(drain->accepted, vm, json_true());
-        err = ask(op, keep_moving, ret_error);
+        err = ask(op, keep_moving);
     } else {
         if (!kmr_ctl_json_is(drain->moving, vm, progress)) {
             printf("%s: %s\n", vm, progress);
@@ -375,7 +370,7 @@ static int follow(struct kmr_ctl_operation *op,
     return err;
 }
 
-static int move_vms(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err move_vms(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS };
     const char *node = op->args->operands[0];
@@ -387,11 +382,7 @@ static int move_vms(struct kmr_ctl_operation *op, char **ret_error)
         bool certain = status->quorate, shown = false;
 
         KMR_INFO_EACH(pair, status->pairs) {
-            int err = follow(op, pair, &wait, ret_error);
-
-            if (err) {
-                return err;
-            }
+            TRY(follow(op, pair, &wait));
             certain &= !pair->stale && !is_unsettled(pair);
             /* The one line of progress is the first VM's. */
             shown = shown || (json_object_get(drain->moving, pair->name) &&
@@ -403,8 +394,8 @@ static int move_vms(struct kmr_ctl_operation *op, char **ret_error)
             return 0;
         }
     }
-    return kmr_ctl_error_set(
-        ret_error, -ETIMEDOUT,
+    return kmr_ctl_fail(
+        -ETIMEDOUT,
         "%s stays in service, because its VMs make no progress; see "
         "kemarictl status",
         node);
@@ -441,7 +432,7 @@ static char *list_remaining(struct drain *drain, const char *node)
     return g_string_free(text, false);
 }
 
-static int wait_until_empty(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err wait_until_empty(struct kmr_ctl_operation *op)
 {
     const char *node = op->args->operands[0];
     struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS,
@@ -461,13 +452,13 @@ static int wait_until_empty(struct kmr_ctl_operation *op, char **ret_error)
             kmr_ctl_wait_restart(&wait);
         }
     }
-    return kmr_ctl_error_set(
-        ret_error, -ETIMEDOUT,
+    return kmr_ctl_fail(
+        -ETIMEDOUT,
         "%s is not empty yet, and stays in standby mode; see crm_mon -1", node);
 }
 
 /* Replaces `*overview`, and requires that it is complete and has `node`. */
-static int collect(const char *node, json_t **overview, char **ret_error)
+static kmr_err collect(const char *node, json_t **overview)
 {
     /* The overview by itself would give up on a busy Pacemaker. */
     kmr_ctl_pacemaker_refresh(0, PACEMAKER_TIMEOUT_S);
@@ -475,14 +466,13 @@ static int collect(const char *node, json_t **overview, char **ret_error)
     *overview = kmr_ctl_overview_collect();
     if (*kmr_ctl_json_str(*overview, "problem") ||
         !kmr_ctl_json_bool(*overview, "pacemaker")) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s is unchanged: %s", node,
-                                 kmr_ctl_json_str(*overview, "summary"));
+        return kmr_ctl_fail(-EIO, "%s is unchanged: %s", node,
+                            kmr_ctl_json_str(*overview, "summary"));
     }
     return find_host(*overview, node)
                ? 0
-               : kmr_ctl_error_set(ret_error, -ENOENT,
-                                   "no such node: %s; see kemarictl overview",
-                                   node);
+               : kmr_ctl_fail(-ENOENT,
+                              "no such node: %s; see kemarictl overview", node);
 }
 
 static bool is_outside_standby_mode(const char *node)
@@ -493,9 +483,8 @@ static bool is_outside_standby_mode(const char *node)
 }
 
 /* The drain that is to be canceled may have the lock. */
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
-    (void)ret_error;
     if (kmr_ctl_command_flag(op->args, "--cancel")) {
         op->locking = KMR_CTL_LOCK_NONE;
     }
@@ -503,29 +492,25 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
 }
 
 /* Replaces `*overview`, and fails unless the node can enter standby mode. */
-static int check_node(const char *node, json_t **overview, char **ret_error)
+static kmr_err check_node(const char *node, json_t **overview)
 {
-    int err;
-
     /* Another node may fail or be drained during the simulation. */
-    if ((err = collect(node, overview, ret_error)) ||
-        (err = check_operations(*overview, node, ret_error)) ||
-        (err = check_guests(*overview, node, ret_error)) ||
-        (err = kmr_ctl_consequences_check_drain(node, ret_error)) ||
-        (err = collect(node, overview, ret_error))) {
-        return err;
-    }
-    return check_guests(*overview, node, ret_error);
+    TRY(collect(node, overview));
+    TRY(check_operations(*overview, node));
+    TRY(check_guests(*overview, node));
+    TRY(kmr_ctl_consequences_check_drain(node));
+    TRY(collect(node, overview));
+    return check_guests(*overview, node);
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     const char *node = op->args->operands[0];
     struct drain *drain = op->state;
     int err;
 
     if (kmr_ctl_command_flag(op->args, "--cancel")) {
-        err = collect(node, &drain->checked, ret_error);
+        err = collect(node, &drain->checked);
         drain->status = kmr_info_status_new(drain->checked);
         if (!err && op->dry_run) {
             printf("Plan: %s may run VMs again. No guest moves back.\n", node);
@@ -538,19 +523,21 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     drain->stranded = json_object();
     err = op->dry_run || !kmr_text_is_name(node)
               ? 0
-              : kmr_ctl_drained_announce(node, &drain->announcement, ret_error);
-    err = err ? err : check_node(node, &drain->checked, ret_error);
+              : kmr_ctl_drained_announce(node, &drain->announcement);
+    err = err ? err : check_node(node, &drain->checked);
     drain->status = kmr_info_status_new(drain->checked);
-    return err ? err : print_plan(op, ret_error);
+    if (err) {
+        return err;
+    }
+    return print_plan(op);
 }
 
-static int set_standby_mode(const char *node, bool on, char **ret_error)
+static kmr_err set_standby_mode(const char *node, bool on)
 {
     return kmr_ctl_program_run(KMR_ARGV("crm_attribute", "--node", node,
                                         "--name=standby", "--lifetime=forever",
                                         on ? "--update=on" : "--delete"),
-                               NULL, PACEMAKER_TIMEOUT_S * 1000, NULL,
-                               ret_error);
+                               NULL, PACEMAKER_TIMEOUT_S * 1000, NULL);
 }
 
 static void print_return(const json_t *overview, const char *node)
@@ -571,29 +558,28 @@ static void print_return(const json_t *overview, const char *node)
  * A drain that is stuck must not keep a node from returning. But one that still
  * moves VMs would go on, and set the standby mode afterwards.
  */
-static int cancel(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err cancel(struct kmr_ctl_operation *op)
 {
     const char *node = op->args->operands[0];
     struct drain *drain = op->state;
     bool must_end = is_outside_standby_mode(node);
-    int err = kmr_ctl_drained_is_announced(node)
-                  ? kmr_ctl_drained_cancel(node, must_end ? ret_error : NULL)
-                  : 0;
+    int err =
+        kmr_ctl_drained_is_announced(node) ? kmr_ctl_drained_cancel(node) : 0;
 
     if (err && must_end) {
         return err;
     }
     request_moves(drain, drain->status, node, true);
-    if (!(err = set_standby_mode(node, false, ret_error))) {
+    if (!(err = set_standby_mode(node, false))) {
         print_return(drain->checked, node);
     }
     /* The next drain needs this node's instances for its spares. */
-    kmr_ctl_program_run(KMR_ARGV("crm_resource", "--wait"), NULL,
-                        3 * PACEMAKER_TIMEOUT_S * 1000, NULL, NULL);
+    QUIETLY(kmr_ctl_program_run(KMR_ARGV("crm_resource", "--wait"), NULL,
+                                3 * PACEMAKER_TIMEOUT_S * 1000, NULL));
     return err;
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     const char *node = op->args->operands[0];
     struct drain *drain = op->state;
@@ -601,19 +587,18 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (kmr_ctl_command_flag(op->args, "--cancel")) {
-        return cancel(op, ret_error);
+        return cancel(op);
     }
     /* The moves may take hours, so the checks are repeated. */
     kmr_ctl_operation_hold_signals(true);
-    if (!(err = move_vms(op, ret_error)) &&
-        !(err = check_node(node, &overview, ret_error)) &&
+    if (!(err = move_vms(op)) && !(err = check_node(node, &overview)) &&
         !(print_stranded(drain, overview, node) &&
-          (err = ask(op, keep_moving, ret_error))) &&
-        !(err = move_vms(op, ret_error))) {
+          (err = ask(op, keep_moving))) &&
+        !(err = move_vms(op))) {
         kmr_ctl_operation_hold_signals(false);
-        if (!(err = set_standby_mode(node, true, ret_error))) {
+        if (!(err = set_standby_mode(node, true))) {
             printf("%s is in standby mode\n", node);
-            err = wait_until_empty(op, ret_error);
+            err = wait_until_empty(op);
         }
     }
     request_moves(drain, drain->status, node, true);

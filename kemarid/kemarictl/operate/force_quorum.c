@@ -15,16 +15,13 @@
 
 #define RESUME_TIMEOUT_MS 60000u
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     json_t **preview = op->state;
     g_auto(GStrv) risks = NULL;
-    int err = kmr_ctl_client_call(KMR_ARGV("force-quorum", op->vm.name),
-                                  KMR_CTL_CLIENT_WAIT_MS, preview, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_client_call(KMR_ARGV("force-quorum", op->vm.name),
+                            KMR_CTL_CLIENT_WAIT_MS, preview));
     printf("%s goes on from its state on %s, without the lost voters.\n",
            op->vm.name, op->vm.node);
     risks = g_strsplit(kmr_ctl_json_str(*preview, "risks"), "\n", -1);
@@ -34,17 +31,17 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = RESUME_TIMEOUT_MS };
     struct kmr_ctl_vm *vm = &op->vm;
     json_t **preview = op->state;
     int err = kmr_ctl_client_call(KMR_ARGV("force-quorum", vm->name,
                                            kmr_ctl_json_str(*preview, "risks")),
-                                  KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error);
+                                  KMR_CTL_CLIENT_WAIT_MS, NULL);
 
     while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
+           !(err = kmr_ctl_vm_refresh(vm))) {
         const char *node = vm->pair->primary.node;
 
         if (*node && !kmr_ctl_pair_status_is(vm->pair, "holding")) {
@@ -56,12 +53,14 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
                                   kmr_ctl_pair_status_reason(vm->pair));
         }
     }
-    return err ? err
-               : kmr_ctl_error_set(
-                     ret_error, -ETIMEDOUT,
-                     "the vote is overridden, but the guest does not run yet; "
-                     "see: kemarictl status %s",
-                     vm->name);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(
+        -ETIMEDOUT,
+        "the vote is overridden, but the guest does not run yet; "
+        "see: kemarictl status %s",
+        vm->name);
 }
 
 static void clear(void *state)

@@ -40,25 +40,20 @@ static uint64_t statistic(const char *stats, const char *target,
 }
 
 /* Finds out how far the disk has grown. */
-static int measure(struct kmr_ctl_device_change *change, const char *target,
-                   char **ret_error)
+static kmr_err measure(struct kmr_ctl_device_change *change, const char *target)
 {
     struct kmr_ctl_provision *plan = &change->provision;
     g_autofree char *stats = NULL;
-    int err =
-        kmr_ctl_device_change_virsh(change,
-                                    KMR_ARGV("domstats", "--block", change->vm),
-                                    NULL, &stats, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_device_change_virsh(change,
+                                    KMR_ARGV("domstats", "--block", change->vm),
+                                    NULL, &stats));
     plan->disk = target;
     plan->old_bytes = statistic(stats, target, ".capacity=");
     if (plan->old_bytes == 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "libvirt reports no size for disk %s; try again", target);
+        return kmr_ctl_fail(-EINVAL,
+                            "libvirt reports no size for disk %s; try again",
+                            target);
     }
     change->done = plan->grow_bytes == plan->old_bytes;
     change->is_device =
@@ -71,37 +66,36 @@ static int measure(struct kmr_ctl_device_change *change, const char *target,
     return 0;
 }
 
-static int check_disk(const struct kmr_ctl_device_change *change,
-                      const char *target, char **ret_error)
+static kmr_err check_disk(const struct kmr_ctl_device_change *change,
+                          const char *target)
 {
     const xmlNode *disk = kmr_ctl_device_change_find(change->live, target);
 
     if (!kmr_domxml_is_writable(disk)) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "%s has no writable disk %s; see: kemarictl dumpxml %s", change->vm,
-            target, change->vm);
+        return kmr_ctl_fail(
+            -EINVAL, "%s has no writable disk %s; see: kemarictl dumpxml %s",
+            change->vm, target, change->vm);
     }
     /* NBD and iSCSI have no command for this. */
     if (kmr_xml_find(disk, "source[@protocol!='rbd']")) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "disk %s is on a storage server; "
-                                 "enlarge it there while %s is stopped",
-                                 target, change->vm);
+        return kmr_ctl_fail(-EINVAL,
+                            "disk %s is on a storage server; "
+                            "enlarge it there while %s is stopped",
+                            target, change->vm);
     }
     /* kemarid's sandbox may not write the header on another node's device. */
     if (change->provision.replicated &&
         kmr_xml_prop_is(disk, "type", "block") &&
         kmr_xml_prop_is(kmr_xml_child(disk, "driver"), "type", "qcow2")) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "disk %s is a qcow2 image on a block device; "
-                                 "resize it while %s is stopped",
-                                 target, change->vm);
+        return kmr_ctl_fail(-EINVAL,
+                            "disk %s is a qcow2 image on a block device; "
+                            "resize it while %s is stopped",
+                            target, change->vm);
     }
     return 0;
 }
 
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_device_change *change = op->state;
     const char *size = op->args->operands[2];
@@ -109,8 +103,8 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
     change->provision.grow_bytes = kmr_ctl_size_parse(size);
     return change->provision.grow_bytes
                ? 0
-               : kmr_ctl_error_set(
-                     ret_error, -EINVAL,
+               : kmr_ctl_fail(
+                     -EINVAL,
                      "invalid size %s: give the new total with M, G or T, "
                      "such as 200G",
                      size);
@@ -122,25 +116,21 @@ static bool must_finish(const struct kmr_ctl_device_change *change)
     return change->op->resuming && change->extended && !change->done;
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     const char *target = op->args->operands[1], *size = op->args->operands[2];
     struct kmr_ctl_device_change *change = op->state;
     struct kmr_ctl_provision *plan = &change->provision;
-    int err;
 
-    if ((err = kmr_ctl_device_change_begin(op, ret_error)) ||
-        (err = kmr_ctl_device_change_select(change, target, ret_error)) ||
-        (err = check_disk(change, target, ret_error)) ||
-        (err = measure(change, target, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_device_change_begin(op));
+    TRY(kmr_ctl_device_change_select(change, target));
+    TRY(check_disk(change, target));
+    TRY(measure(change, target));
     if (plan->grow_bytes < plan->old_bytes) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "disk %s of %s has %" PRIu64
-                                 " MiB, and cannot shrink to %s",
-                                 target, change->vm, plan->old_bytes >> 20,
-                                 size);
+        return kmr_ctl_fail(-EINVAL,
+                            "disk %s of %s has %" PRIu64
+                            " MiB, and cannot shrink to %s",
+                            target, change->vm, plan->old_bytes >> 20, size);
     }
     printf("Plan: disk %s of %s grows from %" PRIu64 " MiB to %s.\n", target,
            change->vm, plan->old_bytes >> 20, size);
@@ -150,71 +140,70 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
                         "type", "file");
     return change->done || must_finish(change)
                ? 0
-               : kmr_ctl_device_change_provision(change, false, ret_error);
+               : kmr_ctl_device_change_provision(change, false);
 }
 
 /* Has each host hold the space for a volume of `bytes`, and no more. */
-static int reserve(const struct kmr_ctl_device_change *change, uint64_t bytes,
-                   char **ret_error)
+static kmr_err reserve(const struct kmr_ctl_device_change *change,
+                       uint64_t bytes)
 {
     struct kmr_ctl_device_change each = *change;
 
     each.provision.source = ""; /* A source would extend its volume. */
     each.provision.grow_bytes = bytes;
     each.provision.only_online = bytes == each.provision.old_bytes;
-    return kmr_ctl_device_change_provision(&each, true, ret_error);
+    return kmr_ctl_device_change_provision(&each, true);
 }
 
-static int undo(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err undo(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_device_change *change = op->state;
 
-    return reserve(change, change->provision.old_bytes, ret_error);
+    return reserve(change, change->provision.old_bytes);
 }
 
 /* QEMU cannot resize a logical volume. It only takes over the new size. */
-static int prepare(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err prepare(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_device_change *change = op->state;
     int err;
 
     if (!change->is_device || must_finish(change)) {
-        return kmr_ctl_device_change_suspend(change, ret_error);
+        return kmr_ctl_device_change_suspend(change);
     }
-    if ((err = reserve(change, change->provision.grow_bytes, ret_error)) ||
-        (err = kmr_ctl_device_change_suspend(change, ret_error))) {
+    if ((err = reserve(change, change->provision.grow_bytes)) ||
+        (err = kmr_ctl_device_change_suspend(change))) {
         op->wants_undo = !change->extended;
         return err;
     }
     /* No standby can start while the volume is larger than the disk. */
     op->unfinished = true;
-    return kmr_ctl_device_change_provision(change, true, ret_error);
+    return kmr_ctl_device_change_provision(change, true);
 }
 
-static int grow(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err grow(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_device_change *change = op->state;
     g_autofree char *size =
         g_strdup_printf("%" PRIu64 "B", change->provision.grow_bytes);
     int err = 0;
 
-    if (!change->done && !(err = prepare(op, ret_error))) {
+    if (!change->done && !(err = prepare(op))) {
         printf("Growing disk %s\n", change->name);
         err = kmr_ctl_device_change_virsh(change,
                                           KMR_ARGV("blockresize", change->vm,
                                                    change->name, size),
-                                          NULL, NULL, ret_error);
+                                          NULL, NULL);
     }
     if (!err) {
         printf("Disk %s has %s; enlarge its partition and file system in the "
                "guest\n",
                change->name, op->args->operands[2]);
     }
-    return kmr_ctl_device_change_end(change, err, ret_error);
+    return kmr_ctl_device_change_end(change, err);
 }
 
-int kmr_ctl_grow_cancel(struct kmr_ctl_operation *op, bool apply,
-                        char **ret_error)
+kmr_err kmr_ctl_grow_cancel(struct kmr_ctl_operation *op, bool apply)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
     g_auto(GStrv) words = g_strsplit(vm->unfinished.finish, " ", -1);
@@ -228,16 +217,17 @@ int kmr_ctl_grow_cancel(struct kmr_ctl_operation *op, bool apply,
         return 0;
     }
     change.provision.grow_bytes = kmr_ctl_size_parse(words[WORD_SIZE]);
-    err = kmr_ctl_device_change_load(op, &change, ret_error);
-    err = err ? err : measure(&change, words[WORD_DISK], ret_error);
+    err = kmr_ctl_device_change_load(op, &change);
+    err = err ? err : measure(&change, words[WORD_DISK]);
     if (!err && must_finish(&change)) {
-        err = kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        err = kmr_ctl_fail(
+            -EBUSY,
             "the device of disk %s on %s is already extended, so %s gets no "
             "standby until you run: %s",
             words[WORD_DISK], vm->primary, vm->name, vm->unfinished.finish);
     } else if (!err && apply && change.is_device &&
-               reserve(&change, change.provision.old_bytes, &error) != 0) {
+               CATCH(&error, reserve(&change, change.provision.old_bytes)) !=
+                   0) {
         printf("warning: the space may still be reserved, because %s\n", error);
     }
     kmr_ctl_device_change_clear(&change);

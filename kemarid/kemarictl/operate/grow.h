@@ -4,13 +4,13 @@
 
 /* The undo of `kemarictl grow`, which `cancel` shares. */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/operation.h"
 
 /*
  * Fails if the VM has an unfinished growth that can only go forward. Otherwise
  * `apply` frees the space that it has reserved. This follows error.h.
  */
-int kmr_ctl_grow_cancel(struct kmr_ctl_operation *op, bool apply,
-                        char **ret_error);
+kmr_err kmr_ctl_grow_cancel(struct kmr_ctl_operation *op, bool apply);
 
 #endif

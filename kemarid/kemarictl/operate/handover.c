@@ -19,15 +19,15 @@
 #define PLAUSIBLE_DOWNTIME_S 60
 
 /* A real move is checked at the last moment, by kmr_ctl_vm_move(). */
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     int err = 0;
 
     if (op->dry_run &&
         !(err = kmr_ctl_client_call(KMR_ARGV("check-move", op->vm.name,
                                              op->args->command->name),
-                                    KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error)) &&
-        !(err = kmr_ctl_consequences_check_handover(op->vm.name, ret_error))) {
+                                    KMR_CTL_CLIENT_WAIT_MS, NULL)) &&
+        !(err = kmr_ctl_consequences_check_handover(op->vm.name))) {
         printf("Plan: %s moves from %s to %s.\n", op->vm.name, op->vm.primary,
                op->vm.standby);
         if (*op->vm.pair->network.reason) {
@@ -37,11 +37,11 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     return err;
 }
 
-static int move(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err move(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
     g_autofree char *from = g_strdup(vm->primary);
-    int err = kmr_ctl_vm_move(vm, op->args->command->name, ret_error);
+    int err = kmr_ctl_vm_move(vm, op->args->command->name);
 
     if (!err) {
         printf("%s has moved from %s to %s\n", vm->name, from, vm->primary);
@@ -91,8 +91,8 @@ static double handover_downtime_s(const char *vm)
     double start_s = 0, seconds = -1;
     size_t i;
 
-    kmr_ctl_client_call(KMR_ARGV("events", vm), KMR_CTL_CLIENT_WAIT_MS, &root,
-                        NULL);
+    QUIETLY(kmr_ctl_client_call(KMR_ARGV("events", vm), KMR_CTL_CLIENT_WAIT_MS,
+                                &root));
     json_array_foreach(root, i, event) {
         double when = kmr_ctl_timestamp_parse(kmr_ctl_json_str(event, "time"));
 
@@ -111,24 +111,24 @@ static double handover_downtime_s(const char *vm)
 }
 
 /* A test must cost neither connections nor the VM's protection. */
-static int refuse_harm(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err refuse_harm(const struct kmr_ctl_vm *vm)
 {
     return !kmr_ctl_pair_status_network_is(vm->pair, "host-only")
-               ? kmr_ctl_protection_check_memory(vm, vm->primary, ret_error)
-               : kmr_ctl_error_set(
-                     ret_error, -ENETDOWN,
+               ? kmr_ctl_protection_check_memory(vm, vm->primary)
+               : kmr_ctl_fail(
+                     -ENETDOWN,
                      "%s; to move it anyway, run: kemarictl handover %s",
                      vm->pair->network.reason, vm->name);
 }
 
-static int check_drill(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_drill(struct kmr_ctl_operation *op)
 {
-    int err = refuse_harm(&op->vm, ret_error);
+    int err = refuse_harm(&op->vm);
 
-    return err ? err : check(op, ret_error);
+    return err ? err : check(op);
 }
 
-static int drill(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err drill(struct kmr_ctl_operation *op)
 {
     double seconds;
     int err;
@@ -136,13 +136,11 @@ static int drill(struct kmr_ctl_operation *op, char **ret_error)
     /* A forgotten drill must not move the guest hours later. */
     signal(SIGHUP, SIG_DFL);
     /* What happens during the first wait is not part of the test. */
-    if ((err = kmr_ctl_protection_wait(&op->vm, ret_error)) ||
-        (err = kmr_ctl_operation_watch_guests(op, ret_error)) ||
-        (err = refuse_harm(&op->vm, ret_error)) ||
-        (err = kmr_ctl_vm_move(&op->vm, "handover", ret_error))) {
-        return err;
-    }
-    err = kmr_ctl_protection_wait(&op->vm, ret_error);
+    TRY(kmr_ctl_protection_wait(&op->vm));
+    TRY(kmr_ctl_operation_watch_guests(op));
+    TRY(refuse_harm(&op->vm));
+    TRY(kmr_ctl_vm_move(&op->vm, "handover"));
+    err = kmr_ctl_protection_wait(&op->vm);
     seconds = handover_downtime_s(op->vm.name);
     if (seconds >= 0 && seconds < PLAUSIBLE_DOWNTIME_S) {
         printf("The guest was paused for %.0f ms.\n", seconds * 1e3);

@@ -31,8 +31,8 @@
 #define SCSI_CONTROLLER "controller[@type='scsi']"
 
 /* QEMU otherwise refuses to hotplug a writable disk (x-kemari-pin-disks). */
-static int allow_disk_hotplug(const struct kmr_ctl_device_change *change,
-                              bool allow, char **ret_error)
+static kmr_err allow_disk_hotplug(const struct kmr_ctl_device_change *change,
+                                  bool allow)
 {
     g_autofree char *command = g_strdup_printf(
         "{\"execute\":\"qom-set\",\"arguments\":{\"path\":\"/machine\","
@@ -43,18 +43,18 @@ static int allow_disk_hotplug(const struct kmr_ctl_device_change *change,
                                        KMR_ARGV("qemu-monitor-command",
                                                 "--return-value", change->vm,
                                                 command),
-                                       NULL, NULL, ret_error);
+                                       NULL, NULL);
 }
 
-static int check_bus(const struct kmr_ctl_device_change *change,
-                     const xmlNode *device, char **ret_error)
+static kmr_err check_bus(const struct kmr_ctl_device_change *change,
+                         const xmlNode *device)
 {
     if (!kmr_xml_is(device, "disk")) {
         return 0;
     }
     if (!kmr_xml_find(device, "target[@bus='virtio' or @bus='scsi']")) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "disk %s needs bus='virtio' or bus='scsi' for hotplug; "
             "or stop the VM, and run: kemarictl edit %s",
             change->name, change->vm);
@@ -169,25 +169,23 @@ static bool has_source(const xmlNode *other, const xmlNode *device)
 }
 
 /* Refuses a device whose name or image belongs to another device of `dom`. */
-static int check_unique(const struct kmr_domxml *dom, const xmlNode *device,
-                        const char *name, char **ret_error)
+static kmr_err check_unique(const struct kmr_domxml *dom, const xmlNode *device,
+                            const char *name)
 {
     const xmlNode *namesake = kmr_ctl_device_change_find(dom, name);
 
     if (namesake && !has_source(namesake, device)) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "%s already has a device %s with another source",
-            kmr_domxml_name(dom), name);
+        return kmr_ctl_fail(-EINVAL,
+                            "%s already has a device %s with another source",
+                            kmr_domxml_name(dom), name);
     }
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
          disk = kmr_domxml_next_writable(dom, disk)) {
         if (disk != namesake && kmr_xml_find(device, "source/@*") &&
             has_source(disk, device)) {
-            return kmr_ctl_error_set(
-                ret_error, -EINVAL,
-                "another disk of %s already uses that image",
-                kmr_domxml_name(dom));
+            return kmr_ctl_fail(-EINVAL,
+                                "another disk of %s already uses that image",
+                                kmr_domxml_name(dom));
         }
     }
     return 0;
@@ -197,8 +195,7 @@ static int check_unique(const struct kmr_domxml *dom, const xmlNode *device,
  * The guest must not write to a reserved disk before its QEMU is the holder.
  * Without `take`, this only tests that the storage has reservations.
  */
-static int reserve(const struct kmr_ctl_device_change *change, bool take,
-                   char **ret_error)
+static kmr_err reserve(const struct kmr_ctl_device_change *change, bool take)
 {
     const struct kmr_ctl_vm *vm = &change->op->vm;
     g_autofree char *generation = g_strdup_printf("%lld", vm->generation);
@@ -210,23 +207,23 @@ static int reserve(const struct kmr_ctl_device_change *change, bool take,
     }
     disk = kmr_domxml_reservable_disk(change->device);
     if (!disk) {
-        return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                 "disk %s cannot be reserved; use a SCSI disk, "
-                                 "an RBD image or a named NBD export",
-                                 change->name);
+        return kmr_ctl_fail(-ENOTSUP,
+                            "disk %s cannot be reserved; use a SCSI disk, "
+                            "an RBD image or a named NBD export",
+                            change->name);
     }
     return kmr_ctl_program_run(take ? KMR_ARGV("kemari-reserve", "take",
                                                generation, disk)
                                     : KMR_ARGV("kemari-reserve", "show", disk),
-                               NULL, STORE_TIMEOUT_MS, NULL, ret_error);
+                               NULL, STORE_TIMEOUT_MS, NULL);
 }
 
 /*
  * Makes the local replica forget a detached disk that had this target. A boot
  * would otherwise take the new image for that disk, modified outside Kemari.
  */
-static int forget_target(const struct kmr_ctl_device_change *change,
-                         const char *name, char **ret_error)
+static kmr_err forget_target(const struct kmr_ctl_device_change *change,
+                             const char *name)
 {
     json_auto_t *request =
         json_pack("{s:s, s:s}", "op", "forget", "disk", name);
@@ -234,72 +231,70 @@ static int forget_target(const struct kmr_ctl_device_change *change,
     g_autofree char *out = NULL, *error = NULL;
     json_auto_t *reply = NULL;
 
-    if (kmr_ctl_program_run(KMR_ARGV("kemarictl", "replica", change->vm), input,
-                            STORE_TIMEOUT_MS, &out, &error) != 0) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "%s", error);
+    if (CATCH(&error,
+              kmr_ctl_program_run(KMR_ARGV("kemarictl", "replica", change->vm),
+                                  input, STORE_TIMEOUT_MS, &out)) != 0) {
+        return kmr_ctl_fail(-EINVAL, "%s", error);
     }
     reply = json_loads(out, 0, NULL);
     return json_is_true(json_object_get(reply, "done"))
                ? 0
-               : kmr_ctl_error_set(ret_error, -EINVAL, "%s",
-                                   kmr_ctl_json_str(reply, "why"));
+               : kmr_ctl_fail(-EINVAL, "%s", kmr_ctl_json_str(reply, "why"));
 }
 
 /*
  * The guest may have moved since an attach was interrupted. Unless it had the
  * disk by then, its new node has only the empty image that was made for it.
  */
-static int check_node(const struct kmr_ctl_device_change *change,
-                      const char *name, char **ret_error)
+static kmr_err check_node(const struct kmr_ctl_device_change *change,
+                          const char *name)
 {
     struct kmr_ctl_vm *vm = &change->op->vm;
     const char *first = vm->unfinished.node;
     const struct kmr_ctl_replica *replica = kmr_ctl_vm_replica(vm, first);
 
     if (!change->op->resuming || strcmp(first, vm->primary) == 0) {
-        return kmr_ctl_vm_check_data(vm, ret_error);
+        return kmr_ctl_vm_check_data(vm);
     }
     if (kmr_ctl_device_change_find(change->live, name) &&
         !(replica && replica->kept)) {
         return 0;
     }
-    return kmr_ctl_error_set(
-        ret_error, -ESTALE,
+    return kmr_ctl_fail(
+        -ESTALE,
         "%s has moved to %s, which may lack the data of disk %s; "
         "keep the image on %s, and run: %s",
         vm->name, vm->primary, name, first, vm->unfinished.undo);
 }
 
-static int check_attachable(struct kmr_ctl_device_change *change,
-                            xmlNode *device, char **ret_error)
+static kmr_err check_attachable(struct kmr_ctl_device_change *change,
+                                xmlNode *device)
 {
     char name[KMR_CTL_CHANGE_NAME_MAX];
-    int err;
 
     if (!kmr_ctl_device_change_name(device, name)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "%s must contain one <interface>, "
-                                 "or one <disk> with a <target dev=>",
-                                 change->op->args->operands[1]);
+        return kmr_ctl_fail(-EINVAL,
+                            "%s must contain one <interface>, "
+                            "or one <disk> with a <target dev=>",
+                            change->op->args->operands[1]);
     }
     /*
      * A pair needs its RAM blocks in the same order, which QEMU derives from
      * their size and age. Only a standard ROM gets the same place on a standby.
      */
     if (kmr_xml_find(device, "rom/@file")) {
-        return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                 "a NIC with its own option ROM needs a "
-                                 "restart; add it with: kemarictl edit %s",
-                                 change->vm);
+        return kmr_ctl_fail(-ENOTSUP,
+                            "a NIC with its own option ROM needs a "
+                            "restart; add it with: kemarictl edit %s",
+                            change->vm);
     }
-    if ((kmr_xml_is(device, "disk") &&
-         (err = check_node(change, name, ret_error))) ||
-        (err = kmr_ctl_device_change_select(change, name, ret_error)) ||
-        (err = check_unique(change->live, device, name, ret_error)) ||
-        (err = check_unique(change->defined, device, name, ret_error))) {
-        return err;
+    if (kmr_xml_is(device, "disk")) {
+        TRY(check_node(change, name));
     }
-    return check_bus(change, device, ret_error);
+    TRY(kmr_ctl_device_change_select(change, name));
+    TRY(check_unique(change->live, device, name));
+    TRY(check_unique(change->defined, device, name));
+    return check_bus(change, device);
 }
 
 static bool lacks_controller(const struct kmr_domxml *dom, const xmlNode *disk)
@@ -320,8 +315,8 @@ static xmlNode *add_controller(const struct kmr_domxml *dom)
 }
 
 /* Adds the device in the file `path` to `change->defined`. */
-static int read_device(struct kmr_ctl_device_change *change, const char *path,
-                       char **ret_error)
+static kmr_err read_device(struct kmr_ctl_device_change *change,
+                           const char *path)
 {
     static char text[KMR_CTL_DEFINITION_XML_MAX];
     ssize_t len = kmr_file_read(text, sizeof(text), "%s", path);
@@ -330,8 +325,8 @@ static int read_device(struct kmr_ctl_device_change *change, const char *path,
     int err;
 
     if (len < 0) {
-        return kmr_ctl_error_set(ret_error, (int)len, "cannot read %s: %s",
-                                 path, strerror((int)-len));
+        return kmr_ctl_fail((int)len, "cannot read %s: %s", path,
+                            strerror((int)-len));
     }
     doc = kmr_xml_parse(text, (size_t)len);
     device = xmlDocGetRootElement(doc);
@@ -341,7 +336,7 @@ static int read_device(struct kmr_ctl_device_change *change, const char *path,
                             "self::*[not(address)]/target[@bus='scsi']/@dev")) {
         complete_scsi_disk(device);
     }
-    err = check_attachable(change, device, ret_error);
+    err = check_attachable(change, device);
     if (!err && !kmr_ctl_device_change_find(change->defined, change->name)) {
         xmlAddChild(kmr_ctl_device_change_devices(change->defined),
                     xmlDocCopyNode(device, kmr_domxml_doc(change->defined), 1));
@@ -353,70 +348,65 @@ static int read_device(struct kmr_ctl_device_change *change, const char *path,
     return err;
 }
 
-static int check_attach(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_attach(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_device_change *change = op->state;
     const char *name = change->name;
     int err;
 
-    if ((err = kmr_ctl_device_change_begin(op, ret_error)) ||
-        (err = read_device(change, op->args->operands[1], ret_error)) ||
-        (err = kmr_ctl_device_change_store(change, false, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_device_change_begin(op));
+    TRY(read_device(change, op->args->operands[1]));
+    TRY(kmr_ctl_device_change_store(change, false));
     g_snprintf(op->record.undo, sizeof(op->record.undo),
                "kemarictl detach %s %s", change->vm, name);
     /* The file may describe another device by now. */
     if (op->resuming && strcmp(op->record.undo, op->vm.unfinished.undo) != 0) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     change->done = kmr_ctl_device_change_find(change->live, name);
     if (change->done) {
         printf("%s is attached already\n", name);
-    } else if (!(err = kmr_ctl_device_change_prepare(change, ret_error))) {
+    } else if (!(err = kmr_ctl_device_change_prepare(change))) {
         printf("Plan: %s gets the device %s.\n", change->vm, name);
         change->provision.disk =
             kmr_domxml_is_writable(change->device) ? name : "";
         change->provision.only_online = kmr_xml_is(change->device, "interface");
-        err = reserve(change, false, ret_error);
+        err = reserve(change, false);
     }
-    if (err ||
-        (err = kmr_ctl_device_change_provision(change, false, ret_error)) ||
+    if (err || (err = kmr_ctl_device_change_provision(change, false)) ||
         !kmr_xml_is(change->device, "disk")) {
         return err;
     }
-    return kmr_ctl_checksum_compare_disk(op->vm.definition, change->device,
-                                         ret_error);
+    return kmr_ctl_checksum_compare_disk(op->vm.definition, change->device);
 }
 
 /* Restores the definition, if libvirt has certainly not attached the device. */
-static int undo_attach(struct kmr_ctl_device_change *change, int err,
-                       char **error)
+static kmr_err undo_attach(struct kmr_ctl_device_change *change, int err)
 {
     struct kmr_ctl_operation *op = change->op;
 
-    if (op->resuming || kmr_ctl_device_change_reload(change, NULL) != 0 ||
+    if (op->resuming || QUIETLY(kmr_ctl_device_change_reload(change)) != 0 ||
         kmr_ctl_device_change_find(change->live, change->name) ||
-        kmr_ctl_definition_set(op->vm.definition, NULL) != 0) {
+        QUIETLY(kmr_ctl_definition_set(op->vm.definition)) != 0) {
         return err;
     }
     op->unfinished = false;
     return kmr_ctl_error_prefix(
-        error, err,
+        err,
         "%s is not attached, and the definition is unchanged: ", change->name);
 }
 
-static int attach_live(const struct kmr_ctl_device_change *change,
-                       xmlNode *device, char **ret_error)
+static kmr_err attach_live(const struct kmr_ctl_device_change *change,
+                           xmlNode *device)
 {
     return kmr_ctl_device_change_virsh(change,
                                        KMR_ARGV("attach-device", "--live",
                                                 change->vm, "/dev/stdin"),
-                                       device, NULL, ret_error);
+                                       device, NULL);
 }
 
 /* Stores the definition, and plugs in the prepared device. */
-static int plug(struct kmr_ctl_device_change *change, char **ret_error)
+static kmr_err plug(struct kmr_ctl_device_change *change)
 {
     xmlNode *device = change->device;
     bool writable = kmr_domxml_is_writable(device);
@@ -431,40 +421,42 @@ static int plug(struct kmr_ctl_device_change *change, char **ret_error)
         xmlSetProp(kmr_xml_ensure_child(device, "alias"), BAD_CAST "name",
                    BAD_CAST g_strdelimit(alias, ":", '-'));
     }
-    if ((err = kmr_ctl_device_change_provision(change, true, ret_error)) ||
-        (err = kmr_ctl_device_change_suspend(change, ret_error)) ||
-        (err = reserve(change, true, ret_error)) ||
-        (writable && (err = forget_target(change, change->name, ret_error))) ||
-        (err = kmr_ctl_device_change_store(change, true, ret_error))) {
-        return err;
+    TRY(kmr_ctl_device_change_provision(change, true));
+    TRY(kmr_ctl_device_change_suspend(change));
+    TRY(reserve(change, true));
+    if (writable) {
+        TRY(forget_target(change, change->name));
     }
+    TRY(kmr_ctl_device_change_store(change, true));
     printf("Attaching %s\n", change->name);
     if ((lacks_controller(change->live, device) &&
-         (err =
-              attach_live(change, add_controller(change->live), ret_error))) ||
-        (writable && (err = allow_disk_hotplug(change, true, ret_error)))) {
-        return undo_attach(change, err, ret_error);
+         (err = attach_live(change, add_controller(change->live)))) ||
+        (writable && (err = allow_disk_hotplug(change, true)))) {
+        return undo_attach(change, err);
     }
-    err = attach_live(change, device, ret_error);
+    err = attach_live(change, device);
     if (writable) {
-        allow_disk_hotplug(change, false, NULL);
+        QUIETLY(allow_disk_hotplug(change, false));
     }
     /* After a timeout, libvirt may still attach the device. */
     if (err > 0) {
-        return undo_attach(change, err, ret_error);
+        return undo_attach(change, err);
     }
-    return err ? err : kmr_ctl_device_change_reload(change, ret_error);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_device_change_reload(change);
 }
 
-static int attach(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err attach(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_device_change *change = op->state;
-    int err = change->done ? 0 : plug(change, ret_error);
+    int err = change->done ? 0 : plug(change);
 
     if (!err && (pin_addresses(change) || change->done)) {
-        err = kmr_ctl_device_change_store(change, true, ret_error);
+        err = kmr_ctl_device_change_store(change, true);
     }
-    return kmr_ctl_device_change_end(change, err, ret_error);
+    return kmr_ctl_device_change_end(change, err);
 }
 
 KMR_CTL_COMMAND(attach) = {
@@ -480,9 +472,8 @@ KMR_CTL_COMMAND(attach) = {
 
 /* ---- detach ---- */
 
-static int check_detachable(const struct kmr_ctl_device_change *change,
-                            const xmlNode *device, const char *name,
-                            char **ret_error)
+static kmr_err check_detachable(const struct kmr_ctl_device_change *change,
+                                const xmlNode *device, const char *name)
 {
     const xmlNode *other = kmr_domxml_next_writable(change->live, NULL);
 
@@ -495,39 +486,35 @@ static int check_detachable(const struct kmr_ctl_device_change *change,
      */
     if (kmr_domxml_is_writable(device) && !other &&
         change->op->vm.definition->storage != KMR_CTL_STORAGE_SHARED) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "%s is the only writable disk of %s; "
-                                 "attach its successor first",
-                                 name, change->vm);
+        return kmr_ctl_fail(-EINVAL,
+                            "%s is the only writable disk of %s; "
+                            "attach its successor first",
+                            name, change->vm);
     }
-    return check_bus(change, device, ret_error);
+    return check_bus(change, device);
 }
 
-static int check_detach(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_detach(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_device_change *change = op->state;
     const char *name = op->args->operands[1];
     xmlNode *live, *defined;
-    int err;
 
-    if ((err = kmr_ctl_device_change_begin(op, ret_error)) ||
-        (err = kmr_ctl_device_change_select(change, name, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_device_change_begin(op));
+    TRY(kmr_ctl_device_change_select(change, name));
     live = kmr_ctl_device_change_find(change->live, name);
     defined = kmr_ctl_device_change_find(change->defined, name);
     if (!live && !defined && !op->resuming) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
-            "%s has no disk or NIC %s; see: kemarictl dumpxml %s", change->vm,
-            name, change->vm);
+        return kmr_ctl_fail(
+            -ENOENT, "%s has no disk or NIC %s; see: kemarictl dumpxml %s",
+            change->vm, name, change->vm);
     }
     if (defined) {
         kmr_xml_drop(defined);
     }
-    if ((err = kmr_ctl_device_change_store(change, false, ret_error)) ||
-        (live && (err = check_detachable(change, live, name, ret_error)))) {
-        return err;
+    TRY(kmr_ctl_device_change_store(change, false));
+    if (live) {
+        TRY(check_detachable(change, live, name));
     }
     printf("Plan: %s loses the device %s. No image is deleted.\n", change->vm,
            name);
@@ -540,8 +527,7 @@ static int check_detach(struct kmr_ctl_operation *op, char **ret_error)
 }
 
 /* Asks the guest to release the device, and waits until it is gone. */
-static int unplug(struct kmr_ctl_device_change *change, xmlNode *device,
-                  char **ret_error)
+static kmr_err unplug(struct kmr_ctl_device_change *change, xmlNode *device)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = UNPLUG_TIMEOUT_MS };
     int err;
@@ -550,42 +536,43 @@ static int unplug(struct kmr_ctl_device_change *change, xmlNode *device,
     err = kmr_ctl_device_change_virsh(change,
                                       KMR_ARGV("detach-device", "--live",
                                                change->vm, "/dev/stdin"),
-                                      device, NULL, ret_error);
+                                      device, NULL);
     /*
      * Unless libvirt has refused, the guest may release the device at any time.
      */
     change->op->unfinished |= err <= 0;
     while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_device_change_reload(change, ret_error))) {
+           !(err = kmr_ctl_device_change_reload(change))) {
         if (!kmr_ctl_device_change_find(change->live, change->name)) {
             return 0;
         }
     }
-    return err ? err
-               : kmr_ctl_error_set(
-                     ret_error, -ETIMEDOUT,
-                     "the guest has not released %s in %d s; stop using it "
-                     "there",
-                     change->name, UNPLUG_TIMEOUT_MS / 1000);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(-ETIMEDOUT,
+                        "the guest has not released %s in %d s; stop using it "
+                        "there",
+                        change->name, UNPLUG_TIMEOUT_MS / 1000);
 }
 
-static int detach(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err detach(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_device_change *change = op->state;
     xmlNode *live = kmr_ctl_device_change_find(change->live, change->name);
     /* Even if the guest lacks the disk, the standby's replica may list it. */
-    int err = kmr_ctl_device_change_suspend(change, ret_error);
+    int err = kmr_ctl_device_change_suspend(change);
 
     if (!err && kmr_domxml_is_writable(live)) {
-        err = allow_disk_hotplug(change, true, ret_error);
+        err = allow_disk_hotplug(change, true);
     }
     if (!err && live) {
-        err = unplug(change, live, ret_error);
+        err = unplug(change, live);
     }
     /* A killed run may have left the hotplug allowed, too. */
-    allow_disk_hotplug(change, false, NULL);
-    err = err ? err : kmr_ctl_device_change_store(change, true, ret_error);
-    return kmr_ctl_device_change_end(change, err, ret_error);
+    QUIETLY(allow_disk_hotplug(change, false));
+    err = err ? err : kmr_ctl_device_change_store(change, true);
+    return kmr_ctl_device_change_end(change, err);
 }
 
 KMR_CTL_COMMAND(detach) = {

@@ -28,8 +28,8 @@
 #define ROUNDS_MAX 8 /* It takes four, unless the guest moves by itself. */
 
 /* Runs a step on `hosts`, and adds each output to the optional `outputs`. */
-static int run_step(const struct kmr_ctl_move_disk *move, json_t *hosts,
-                    const char *step, json_t *outputs, char **ret_error)
+static kmr_err run_step(const struct kmr_ctl_move_disk *move, json_t *hosts,
+                        const char *step, json_t *outputs)
 {
     const char *node;
     json_t *unused;
@@ -37,11 +37,10 @@ static int run_step(const struct kmr_ctl_move_disk *move, json_t *hosts,
     json_object_set_new(move->request, "step", json_string(step));
     json_object_foreach(hosts, node, unused) {
         g_autofree char *out = NULL;
-        int err = kmr_ctl_nodes_run_on(node, "move-disk", move->request, &out,
-                                       ret_error);
+        int err = kmr_ctl_nodes_run_on(node, "move-disk", move->request, &out);
 
         if (err) {
-            return kmr_ctl_error_prefix(ret_error, err, "%s: ", node);
+            return kmr_ctl_error_prefix(err, "%s: ", node);
         }
         if (*out) {
             json_object_set_new(outputs, node, json_string(out));
@@ -51,24 +50,23 @@ static int run_step(const struct kmr_ctl_move_disk *move, json_t *hosts,
 }
 
 /* Checks or creates the empty images, and leaves the new path in the XML. */
-static int provide_images(struct kmr_ctl_move_disk *move, bool apply,
-                          char **ret_error)
+static kmr_err provide_images(struct kmr_ctl_move_disk *move, bool apply)
 {
     const char *new = kmr_ctl_json_str(move->request, "new");
     g_autofree char *empty = g_strconcat(new, KMR_CTL_MOVE_DISK_EMPTY, NULL);
     int err;
 
     kmr_xml_set(move->source, "file", empty);
-    err = kmr_ctl_device_change_provision(&move->change, apply, ret_error);
+    err = kmr_ctl_device_change_provision(&move->change, apply);
     kmr_xml_set(move->source, "file", new);
     return err;
 }
 
-static int measure(struct kmr_ctl_device_change *change, char **ret_error)
+static kmr_err measure(struct kmr_ctl_device_change *change)
 {
     struct kmr_ctl_provision all = { .xml = change->op->vm.definition->xml,
                                      .source = change->op->vm.primary };
-    int err = kmr_ctl_provision_ask_sizes(&all, ret_error);
+    int err = kmr_ctl_provision_ask_sizes(&all);
 
     change->provision.sizes =
         json_pack("{s:O}", change->name,
@@ -78,7 +76,7 @@ static int measure(struct kmr_ctl_device_change *change, char **ret_error)
     return err;
 }
 
-static int check_vm(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err check_vm(const struct kmr_ctl_vm *vm)
 {
     const char *fault = vm->pair->network.reason;
 
@@ -87,16 +85,14 @@ static int check_vm(const struct kmr_ctl_vm *vm, char **ret_error)
     }
     return vm->is_protected && !*fault
                ? 0
-               : kmr_ctl_error_set(ret_error, -EBUSY,
-                                   "a move needs a resync and a handover of "
-                                   "%s, but %s; see: kemarictl status %s",
-                                   vm->name,
-                                   *fault ? fault : "it is not protected",
-                                   vm->name);
+               : kmr_ctl_fail(-EBUSY,
+                              "a move needs a resync and a handover of "
+                              "%s, but %s; see: kemarictl status %s",
+                              vm->name, *fault ? fault : "it is not protected",
+                              vm->name);
 }
 
-static int select_disk(struct kmr_ctl_move_disk *move, const char *target,
-                       char **ret_error)
+static kmr_err select_disk(struct kmr_ctl_move_disk *move, const char *target)
 {
     struct kmr_ctl_device_change *change = &move->change;
     const xmlNode *disk = kmr_ctl_device_change_find(change->defined, target);
@@ -105,40 +101,36 @@ static int select_disk(struct kmr_ctl_move_disk *move, const char *target,
     move->source = kmr_xml_find(disk, "source[@file]");
     if (!change->provision.replicated || !kmr_domxml_is_writable(disk) ||
         !move->source) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "%s has no replicated disk %s in an image "
-                                 "file; see: kemarictl move-disk --help",
-                                 change->vm, target);
+        return kmr_ctl_fail(-EINVAL,
+                            "%s has no replicated disk %s in an image "
+                            "file; see: kemarictl move-disk --help",
+                            change->vm, target);
     }
     kmr_ctl_device_change_name(disk, name);
-    return kmr_ctl_device_change_select(change, name, ret_error);
+    return kmr_ctl_device_change_select(change, name);
 }
 
 /* The command line must mean the same when it is repeated elsewhere. */
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
     const char *path = op->args->operands[2];
 
     return g_path_is_absolute(path) && g_utf8_validate(path, -1, NULL)
                ? 0
-               : kmr_ctl_error_set(ret_error, -EINVAL,
-                                   "%s is not an absolute path", path);
+               : kmr_ctl_fail(-EINVAL, "%s is not an absolute path", path);
 }
 
 /* ---- The plan ---- */
 
-static int begin(struct kmr_ctl_operation *op, const char *target,
-                 const char *new, char **ret_error)
+static kmr_err begin(struct kmr_ctl_operation *op, const char *target,
+                     const char *new)
 {
     struct kmr_ctl_move_disk *move = op->state;
     char old[PATH_MAX];
-    int err;
 
-    if ((err = kmr_ctl_device_change_begin(op, ret_error)) ||
-        (err = select_disk(move, target, ret_error)) ||
-        (err = kmr_ctl_nodes_hosts(op->vm.name, &move->hosts, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_device_change_begin(op));
+    TRY(select_disk(move, target));
+    TRY(kmr_ctl_nodes_hosts(op->vm.name, &move->hosts));
     kmr_xml_prop(move->source, "file", old, sizeof(old));
     move->request =
         json_pack("{s:s, s:s, s:s}", "vm", op->vm.name, "old", old, "new", new);
@@ -146,21 +138,23 @@ static int begin(struct kmr_ctl_operation *op, const char *target,
 }
 
 /* Sets the request's old path to the one to which all hosts can return. */
-static int find_origin(struct kmr_ctl_move_disk *move, char **ret_error)
+static kmr_err find_origin(struct kmr_ctl_move_disk *move)
 {
     json_auto_t *origins = json_object();
-    int err = run_step(move, move->hosts, "origin", origins, ret_error);
+    int err = run_step(move, move->hosts, "origin", origins);
     json_t *origin = json_object_get(origins, move->change.op->vm.primary);
     const char *node;
     json_t *unused;
 
     json_object_foreach(move->hosts, node, unused) {
         if (!err && !json_equal(json_object_get(origins, node), origin)) {
-            err = kmr_ctl_error_set(ret_error, -ENOENT,
-                                    "%s does not know the old path", node);
+            err = kmr_ctl_fail(-ENOENT, "%s does not know the old path", node);
         }
     }
-    return err ? err : json_object_set(move->request, "old", origin);
+    if (err) {
+        return err;
+    }
+    return json_object_set(move->request, "old", origin);
 }
 
 static void announce_undo(struct kmr_ctl_move_disk *move)
@@ -185,11 +179,11 @@ void kmr_ctl_move_disk_plan_undo(struct kmr_ctl_operation *op)
         return;
     }
     new = g_canonicalize_filename(words[count - 1], NULL);
-    if (kmr_ctl_vm_require(&op->vm,
-                           KMR_CTL_NEEDS_GUEST | KMR_CTL_NEEDS_DEFINITION,
-                           &error) == 0 &&
-        begin(op, words[count - 2], new, &error) == 0 &&
-        find_origin(op->state, &error) == 0) {
+    if (CATCH(&error,
+              kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_GUEST |
+                                              KMR_CTL_NEEDS_DEFINITION)) == 0 &&
+        CATCH(&error, begin(op, words[count - 2], new)) == 0 &&
+        CATCH(&error, find_origin(op->state)) == 0) {
         announce_undo(op->state);
         return;
     }
@@ -206,7 +200,7 @@ static bool turn_around(struct kmr_ctl_move_disk *move)
 
     move->request = json_copy(forward);
     json_object_set(move->request, "new", json_object_get(forward, "old"));
-    if (find_origin(move, NULL) == 0 &&
+    if (QUIETLY(find_origin(move)) == 0 &&
         json_equal(json_object_get(move->request, "old"),
                    json_object_get(forward, "new"))) {
         return true;
@@ -215,16 +209,13 @@ static bool turn_around(struct kmr_ctl_move_disk *move)
     return false;
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     g_autofree char *new = g_canonicalize_filename(op->args->operands[2], NULL);
     struct kmr_ctl_move_disk *move = op->state;
     struct kmr_ctl_device_change *change = &move->change;
-    int err = begin(op, op->args->operands[1], new, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(begin(op, op->args->operands[1], new));
     if (turn_around(move)) {
         announce_undo(move);
         return 0;
@@ -234,23 +225,20 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
            "resyncs.\n",
            change->name, change->vm, new);
     if ((change->done = kmr_ctl_json_is(move->request, "old", new))) {
-        return run_step(move, move->hosts, "query", NULL, ret_error);
+        return run_step(move, move->hosts, "query", NULL);
     }
-    if ((err = check_vm(&op->vm, ret_error)) ||
-        (err = kmr_ctl_protection_check_memory(&op->vm, op->vm.primary,
-                                               ret_error)) ||
-        (err = kmr_ctl_consequences_check_handover(change->vm, ret_error)) ||
-        (err = measure(change, ret_error)) ||
-        (err = provide_images(move, false, ret_error)) ||
-        (err = run_step(move, move->hosts, "check", NULL, ret_error))) {
-        return err;
-    }
-    return kmr_ctl_device_change_store(change, false, ret_error);
+    TRY(check_vm(&op->vm));
+    TRY(kmr_ctl_protection_check_memory(&op->vm, op->vm.primary));
+    TRY(kmr_ctl_consequences_check_handover(change->vm));
+    TRY(measure(change));
+    TRY(provide_images(move, false));
+    TRY(run_step(move, move->hosts, "check", NULL));
+    return kmr_ctl_device_change_store(change, false);
 }
 
 /* ---- The rounds ---- */
 
-static int define_old_path(struct kmr_ctl_move_disk *move, char **ret_error)
+static kmr_err define_old_path(struct kmr_ctl_move_disk *move)
 {
     const char *old = kmr_ctl_json_str(move->request, "old");
 
@@ -258,15 +246,15 @@ static int define_old_path(struct kmr_ctl_move_disk *move, char **ret_error)
         return 0;
     }
     kmr_xml_set(move->source, "file", old);
-    return kmr_ctl_device_change_store(&move->change, true, ret_error);
+    return kmr_ctl_device_change_store(&move->change, true);
 }
 
 /*
  * `idle` maps hosts without the guest to the images that they give up. If they
  * are the `last` to go back, the next standby already gets the old path.
  */
-static int swap_images(struct kmr_ctl_move_disk *move, json_t *idle, bool last,
-                       char **ret_error)
+static kmr_err swap_images(struct kmr_ctl_move_disk *move, json_t *idle,
+                           bool last)
 {
     const char *node;
     json_t *image;
@@ -274,71 +262,66 @@ static int swap_images(struct kmr_ctl_move_disk *move, json_t *idle, bool last,
 
     json_object_set_new(move->request, "standby",
                         json_string(move->change.op->vm.standby));
-    if (!(err = kmr_ctl_device_change_suspend(&move->change, ret_error)) &&
-        !(err = run_step(move, idle, move->back ? "revert" : "replace", NULL,
-                         ret_error))) {
+    if (!(err = kmr_ctl_device_change_suspend(&move->change)) &&
+        !(err =
+              run_step(move, idle, move->back ? "revert" : "replace", NULL))) {
         json_object_foreach(idle, node, image) {
             printf("  %s no longer uses %s\n", node, json_string_value(image));
         }
-        err = move->back && last ? define_old_path(move, ret_error) : 0;
+        err = move->back && last ? define_old_path(move) : 0;
     }
-    return kmr_ctl_device_change_end(&move->change, err, ret_error);
+    return kmr_ctl_device_change_end(&move->change, err);
 }
 
-static int await_standby(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err await_standby(struct kmr_ctl_vm *vm)
 {
-    int err = vm->suspended_s ? kmr_ctl_protection_resume(vm, ret_error) : 0;
+    int err = vm->suspended_s ? kmr_ctl_protection_resume(vm) : 0;
 
-    return err ? err : kmr_ctl_protection_wait_replaced(vm, 0, ret_error);
+    return err ? err : kmr_ctl_protection_wait_replaced(vm, 0);
 }
 
 /* Does what the hosts' present state calls for. */
-static int advance(struct kmr_ctl_move_disk *move, bool *ret_done,
-                   char **ret_error)
+static kmr_err advance(struct kmr_ctl_move_disk *move, bool *ret_done)
 {
     struct kmr_ctl_vm *vm = &move->change.op->vm;
     json_auto_t *left = json_object(), *idle = NULL;
     int err;
 
-    if ((err = run_step(move, move->hosts, move->back ? "moved" : "query", left,
-                        ret_error)) ||
-        (err = kmr_ctl_vm_refresh(vm, ret_error))) {
-        return err;
-    }
+    TRY(run_step(move, move->hosts, move->back ? "moved" : "query", left));
+    TRY(kmr_ctl_vm_refresh(vm));
     if ((*ret_done = json_object_size(left) == 0)) {
         return 0;
     }
     idle = json_copy(left);
     json_object_del(idle, vm->primary);
     if (json_object_size(idle) > 0) {
-        return swap_images(move, idle, json_equal(idle, left), ret_error);
+        return swap_images(move, idle, json_equal(idle, left));
     }
-    if ((err = await_standby(vm, ret_error)) ||
-        !json_object_get(left, vm->primary)) {
+    if ((err = await_standby(vm)) || !json_object_get(left, vm->primary)) {
         return err;
     }
     printf("Handing %s over to %s\n", vm->name, vm->standby);
-    return kmr_ctl_vm_move(vm, "handover", ret_error);
+    return kmr_ctl_vm_move(vm, "handover");
 }
 
-static int swap_all(struct kmr_ctl_move_disk *move, char **ret_error)
+static kmr_err swap_all(struct kmr_ctl_move_disk *move)
 {
     const struct kmr_ctl_vm *vm = &move->change.op->vm;
     bool done = false;
     int err = 0;
 
     for (unsigned i = 0; !err && !done && i < ROUNDS_MAX; i++) {
-        err = advance(move, &done, ret_error);
+        err = advance(move, &done);
     }
     return err || done ? err
-                       : kmr_ctl_error_set(ret_error, -EAGAIN,
-                                           "%s keeps returning to %s; remove "
-                                           "its location constraint",
-                                           vm->name, vm->primary);
+                       : kmr_ctl_fail(-EAGAIN,
+                                      "%s keeps returning to %s; remove "
+                                      "its location constraint",
+                                      vm->name, vm->primary);
 }
 
 /* Deletes the move's files, and names those that are still needed. */
-static int clean(struct kmr_ctl_move_disk *move, char **ret_error)
+static kmr_err clean(struct kmr_ctl_move_disk *move)
 {
     json_auto_t *links = json_object();
     const char *node;
@@ -347,7 +330,7 @@ static int clean(struct kmr_ctl_move_disk *move, char **ret_error)
 
     json_object_set_new(move->request, "protected",
                         json_boolean(move->change.op->vm.is_protected));
-    err = run_step(move, move->hosts, "clean", links, ret_error);
+    err = run_step(move, move->hosts, "clean", links);
     json_object_foreach(links, node, link) {
         printf("Keep the link %s on %s until the VM has left that node.\n",
                json_string_value(link), node);
@@ -355,33 +338,30 @@ static int clean(struct kmr_ctl_move_disk *move, char **ret_error)
     return err;
 }
 
-int kmr_ctl_move_disk_undo(struct kmr_ctl_operation *op, char **ret_error)
+kmr_err kmr_ctl_move_disk_undo(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_move_disk *move = op->state;
     g_autofree char *obstacle = NULL;
-    int err;
 
     /* The definition has never had the new path. */
     if (!op->unfinished) {
-        return clean(move, ret_error);
+        return clean(move);
     }
     move->back = true;
-    if ((err = find_origin(move, ret_error)) ||
-        (err = swap_all(move, ret_error)) ||
-        (err = define_old_path(move, ret_error))) {
-        return err;
-    }
+    TRY(find_origin(move));
+    TRY(swap_all(move));
+    TRY(define_old_path(move));
     /* Whatever prevents a standby now, it is not the move. */
-    if (await_standby(&op->vm, &obstacle) != 0) {
+    if (CATCH(&obstacle, await_standby(&op->vm)) != 0) {
         printf("Warning: %s\n", obstacle);
     }
     op->await_protection = false;
     printf("Disk %s is back in %s.\n", move->change.name,
            kmr_ctl_json_str(move->request, "old"));
-    return clean(move, ret_error);
+    return clean(move);
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_move_disk *move = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
@@ -389,26 +369,25 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
 
     if (move->back) {
         op->unfinished = true;
-        return kmr_ctl_move_disk_undo(op, ret_error);
+        return kmr_ctl_move_disk_undo(op);
     }
     op->wants_undo = !op->resuming;
     if (!move->change.done &&
-        ((err = provide_images(move, true, ret_error)) ||
-         (err = run_step(move, move->hosts, "unlink", NULL, ret_error)) ||
-         (err = run_step(move, move->hosts, "link", NULL, ret_error)) ||
-         (err = kmr_ctl_device_change_store(&move->change, true, ret_error)))) {
+        ((err = provide_images(move, true)) ||
+         (err = run_step(move, move->hosts, "unlink", NULL)) ||
+         (err = run_step(move, move->hosts, "link", NULL)) ||
+         (err = kmr_ctl_device_change_store(&move->change, true)))) {
         return err;
     }
     op->unfinished = op->await_protection = true;
-    if ((err = swap_all(move, ret_error)) ||
-        (err = await_standby(vm, ret_error))) {
+    if ((err = swap_all(move)) || (err = await_standby(vm))) {
         /* With a standby, there is time to ask before a long copy is lost. */
-        op->wants_undo = kmr_ctl_vm_refresh(vm, NULL) == 0 && vm->primary[0] &&
-                         !vm->is_protected;
+        op->wants_undo = QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 &&
+                         vm->primary[0] && !vm->is_protected;
         return err;
     }
     /* A link that is left behind does no harm. */
-    run_step(move, move->hosts, "finish", NULL, NULL);
+    QUIETLY(run_step(move, move->hosts, "finish", NULL));
     printf(
         move->change.suspended || op->resuming
             ? "Disk %s has moved. You can delete its old image on each host.\n"

@@ -5,6 +5,7 @@
 /* The undo of `kemarictl move-disk`, which `cancel` shares. */
 
 #include "kemarictl/operate/device_change.h"
+#include "kemarictl/util/error.h"
 
 /* This is the operation's state. */
 struct kmr_ctl_move_disk {
@@ -21,7 +22,7 @@ struct kmr_ctl_move_disk {
 void kmr_ctl_move_disk_plan_undo(struct kmr_ctl_operation *op);
 
 /* Returns the disk to its old images, and waits for a standby (error.h). */
-int kmr_ctl_move_disk_undo(struct kmr_ctl_operation *op, char **ret_error);
+kmr_err kmr_ctl_move_disk_undo(struct kmr_ctl_operation *op);
 
 void kmr_ctl_move_disk_clear(void *state);
 

@@ -60,23 +60,22 @@ static bool links_to_old(const struct task *task, const char *name)
     return g_strcmp0(target, task->old) == 0;
 }
 
-static int refuse_used(const struct task *task, char **ret_error)
+static kmr_err refuse_used(const struct task *task)
 {
-    return kmr_ctl_error_set(ret_error, -EEXIST,
-                             "%s exists; choose an unused path, on storage "
-                             "that the hosts do not share",
-                             task->new);
+    return kmr_ctl_fail(-EEXIST,
+                        "%s exists; choose an unused path, on storage "
+                        "that the hosts do not share",
+                        task->new);
 }
 
 /* Makes a change durable. `result` is that of its system call. */
-static int commit(const struct task *task, int result, char **ret_error)
+static kmr_err commit(const struct task *task, int result)
 {
     if (result == 0 && fsync(task->directory) == 0) {
         return 0;
     }
-    return errno == EEXIST
-               ? refuse_used(task, ret_error)
-               : kmr_ctl_error_file("create", task->new, -errno, ret_error);
+    return errno == EEXIST ? refuse_used(task)
+                           : kmr_ctl_error_file("create", task->new, -errno);
 }
 
 /* ---- The replica ---- */
@@ -89,13 +88,12 @@ static struct kmr_ctl_replica own_replica(const struct kmr_ctl_vm *vm)
 }
 
 /* Waits until kemarid has closed this node's replica, and may overwrite it. */
-static int await_stale(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err await_stale(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = CLOSE_TIMEOUT_MS };
     int err = 0;
 
-    while (kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
+    while (kmr_ctl_wait_next(&wait) && !(err = kmr_ctl_vm_refresh(vm))) {
         struct kmr_ctl_replica own = own_replica(vm);
 
         if (vm->suspended_s && !vm->runs_here &&
@@ -103,19 +101,21 @@ static int await_stale(struct kmr_ctl_vm *vm, char **ret_error)
             return 0;
         }
     }
-    return err ? err
-               : kmr_ctl_error_set(ret_error, -EBUSY,
-                                   "its replica is in use or kept; see: "
-                                   "kemarictl status %s",
-                                   vm->name);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(-EBUSY,
+                        "its replica is in use or kept; see: "
+                        "kemarictl status %s",
+                        vm->name);
 }
 
 /* kemarid may still watch the previous path. */
-static int inspect(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err inspect(struct kmr_ctl_vm *vm)
 {
-    kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name), INSPECT_TIMEOUT_MS,
-                        NULL, NULL);
-    return kmr_ctl_vm_refresh(vm, ret_error);
+    QUIETLY(kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name),
+                                INSPECT_TIMEOUT_MS, NULL));
+    return kmr_ctl_vm_refresh(vm);
 }
 
 /* kemarid takes an open image that has left its path for damaged. */
@@ -124,13 +124,13 @@ static bool needs_link(struct task *task)
     g_autoptr(xmlDoc) live = NULL;
     const xmlNode *source;
 
-    if (inspect(&task->vm, NULL) != 0) {
+    if (QUIETLY(inspect(&task->vm)) != 0) {
         return true;
     }
     if (!own_replica(&task->vm).open) {
         return false;
     }
-    if (kmr_ctl_local_domain_full_xml(task->vm.name, &live, NULL) != 0) {
+    if (QUIETLY(kmr_ctl_local_domain_full_xml(task->vm.name, &live)) != 0) {
         return true;
     }
     for (int i = 1; (source = kmr_xml_findf(xmlDocGetRootElement(live),
@@ -151,22 +151,21 @@ static bool has_used_link(struct task *task)
 
 /* ---- Forward ---- */
 
-static int check(struct task *task, char **ret_error)
+static kmr_err check(struct task *task)
 {
     return has_entry(task, task->name) && !links_to_old(task, task->name)
-               ? refuse_used(task, ret_error)
+               ? refuse_used(task)
                : 0;
 }
 
-static int remove_link(struct task *task, char **ret_error)
+static kmr_err remove_link(struct task *task)
 {
     return links_to_old(task, task->name) && !needs_link(task)
-               ? commit(task, unlinkat(task->directory, task->name, 0),
-                        ret_error)
-               : check(task, ret_error);
+               ? commit(task, unlinkat(task->directory, task->name, 0))
+               : check(task);
 }
 
-static int create_link(struct task *task, char **ret_error)
+static kmr_err create_link(struct task *task)
 {
     int result = has_used_link(task)
                      ? 0
@@ -176,33 +175,33 @@ static int create_link(struct task *task, char **ret_error)
         unlinkat(task->directory, task->back, 0);
         result = symlinkat(task->old, task->directory, task->back);
     }
-    return commit(task, result, ret_error);
+    return commit(task, result);
 }
 
-static int query(struct task *task, char **ret_error)
+static kmr_err query(struct task *task)
 {
     task->out = read_link(task, task->name);
     if (!task->out || has_entry(task, task->empty)) {
         return 0;
     }
     if (has_entry(task, task->back)) {
-        return kmr_ctl_error_set(
-            ret_error, -EALREADY,
+        return kmr_ctl_fail(
+            -EALREADY,
             "the move is being undone; to finish that, "
             "run `kemarictl cancel %s`, or else move the disk to %s",
             task->vm.name, task->out);
     }
     /* Such a link may be the administrator's own. */
-    return kmr_ctl_error_set(
-        ret_error, -EEXIST,
+    return kmr_ctl_fail(
+        -EEXIST,
         "%s is a symbolic link, and there is no %s to replace it; "
         "choose an unused path",
         task->new, task->empty);
 }
 
-static int replace(struct task *task, char **ret_error)
+static kmr_err replace(struct task *task)
 {
-    int directory = task->directory, err = await_stale(&task->vm, ret_error);
+    int directory = task->directory, err = await_stale(&task->vm);
     struct stat image;
 
     if (err) {
@@ -214,32 +213,31 @@ static int replace(struct task *task, char **ret_error)
                   (struct timespec[]){ image.st_atim, image.st_mtim },
                   AT_SYMLINK_NOFOLLOW);
     }
-    err = commit(task, renameat(directory, task->empty, directory, task->name),
-                 ret_error);
-    inspect(&task->vm, NULL);
+    err = commit(task, renameat(directory, task->empty, directory, task->name));
+    QUIETLY(inspect(&task->vm));
     return err;
 }
 
-static int finish(struct task *task, char **ret_error)
+static kmr_err finish(struct task *task)
 {
     unlinkat(task->directory, task->back, 0);
-    return commit(task, 0, ret_error);
+    return commit(task, 0);
 }
 
 /* ---- Back ---- */
 
-static int get_origin(struct task *task, char **ret_error)
+static kmr_err get_origin(struct task *task)
 {
     if (!(task->out = read_link(task, task->back))) {
-        return kmr_ctl_error_set(ret_error, -ENOENT, "there is no link %s%s",
-                                 task->new, BACK_SUFFIX);
+        return kmr_ctl_fail(-ENOENT, "there is no link %s%s", task->new,
+                            BACK_SUFFIX);
     }
     return access(task->out, F_OK) == 0
                ? 0
-               : kmr_ctl_error_file("find", task->out, -errno, ret_error);
+               : kmr_ctl_error_file("find", task->out, -errno);
 }
 
-static int get_moved(struct task *task, G_GNUC_UNUSED char **ret_error)
+static kmr_err get_moved(struct task *task)
 {
     task->out = links_to_old(task, task->name) ? NULL : g_strdup(task->new);
     return 0;
@@ -256,10 +254,10 @@ static bool old_is_unchanged(const struct task *task)
            image.st_mtim.tv_nsec == link.st_mtim.tv_nsec;
 }
 
-static int revert(struct task *task, char **ret_error)
+static kmr_err revert(struct task *task)
 {
     struct kmr_ctl_vm *vm = &task->vm;
-    int directory = task->directory, err = await_stale(vm, ret_error);
+    int directory = task->directory, err = await_stale(vm);
     struct kmr_ctl_replica own;
 
     if (err) {
@@ -270,29 +268,25 @@ static int revert(struct task *task, char **ret_error)
         unlinkat(directory, task->undone, 0);
         if (linkat(directory, task->name, directory, task->undone, 0) != 0 &&
             errno != ENOENT && errno != ENOSPC) {
-            return kmr_ctl_error_file("keep", task->new, -errno, ret_error);
+            return kmr_ctl_error_file("keep", task->new, -errno);
         }
     }
     unlinkat(directory, task->empty, 0);
     /* A hard link to the symbolic link needs no new inode. */
-    if ((err =
-             commit(task,
-                    linkat(directory, task->back, directory, task->empty, 0) ||
-                        renameat(directory, task->empty, directory, task->name),
-                    ret_error)) ||
-        (err = inspect(vm, ret_error))) {
-        return err;
-    }
+    TRY(commit(task,
+               linkat(directory, task->back, directory, task->empty, 0) ||
+                   renameat(directory, task->empty, directory, task->name)));
+    TRY(inspect(vm));
     /* The move has found that image stale. One that has changed is kept. */
     own = own_replica(vm);
     return own.intact || own.empty || !old_is_unchanged(task)
                ? 0
                : kmr_ctl_client_call(KMR_ARGV("discard", vm->name,
                                               "--accept-data-loss"),
-                                     INSPECT_TIMEOUT_MS, NULL, ret_error);
+                                     INSPECT_TIMEOUT_MS, NULL);
 }
 
-static int clean(struct task *task, char **ret_error)
+static kmr_err clean(struct task *task)
 {
     if (has_used_link(task)) {
         task->out = g_strdup(task->new);
@@ -303,14 +297,14 @@ static int clean(struct task *task, char **ret_error)
         unlinkat(task->directory, task->undone, 0);
     }
     unlinkat(task->directory, task->empty, 0);
-    return finish(task, ret_error);
+    return finish(task);
 }
 
-static int run_step(struct task *task, char **ret_error)
+static kmr_err run_step(struct task *task)
 {
     static const struct {
         const char *name;
-        int (*run)(struct task *task, char **ret_error);
+        int (*run)(struct task *task);
     } steps[] = {
         { "check", check },       { "unlink", remove_link },
         { "link", create_link },  { "query", query },
@@ -321,15 +315,13 @@ static int run_step(struct task *task, char **ret_error)
 
     for (size_t i = 0; i < G_N_ELEMENTS(steps); i++) {
         if (kmr_ctl_json_is(task->request, "step", steps[i].name)) {
-            return steps[i].run(task, ret_error);
+            return steps[i].run(task);
         }
     }
-    return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                             "its kemarictl is too old for this move");
+    return kmr_ctl_fail(-ENOTSUP, "its kemarictl is too old for this move");
 }
 
-int kmr_ctl_move_disk_node(const json_t *request, char **ret_out,
-                           char **ret_error)
+kmr_err kmr_ctl_move_disk_node(const json_t *request, char **ret_out)
 {
     const char *new = kmr_ctl_json_str(request, "new");
     g_autofree char *parent = g_path_get_dirname(new);
@@ -350,9 +342,9 @@ int kmr_ctl_move_disk_node(const json_t *request, char **ret_out,
         .undone = undone,
         .vm.name = kmr_ctl_json_str(request, "vm"),
     };
-    int err = directory < 0 ? kmr_ctl_error_file("open the directory", parent,
-                                                 directory, ret_error)
-                            : run_step(&task, ret_error);
+    int err = directory < 0
+                  ? kmr_ctl_error_file("open the directory", parent, directory)
+                  : run_step(&task);
 
     if (!err) {
         *ret_out = g_steal_pointer(&task.out);

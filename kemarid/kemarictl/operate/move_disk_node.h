@@ -4,6 +4,8 @@
 
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
+
 /* This follows the new path, in the name of the image that awaits that path. */
 #define KMR_CTL_MOVE_DISK_EMPTY ".kemari-move"
 
@@ -27,7 +29,6 @@
  *   clean    Deletes the move's files, but that image only if the VM is
  *            "protected". Gets the new path if a QEMU still needs its link.
  */
-int kmr_ctl_move_disk_node(const json_t *request, char **ret_out,
-                           char **ret_error);
+kmr_err kmr_ctl_move_disk_node(const json_t *request, char **ret_out);
 
 #endif

@@ -16,32 +16,33 @@
 
 #define FORCE_TIMEOUT_MS 600000u
 
-static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err check_cluster(const struct kmr_ctl_vm *vm)
 {
-    return kmr_ctl_precondition_require(
-        vm->has_resource ? KMR_CTL_OCCASION_START
-                         : KMR_CTL_OCCASION_FIRST_START,
-        vm->name, vm->definition->storage == KMR_CTL_STORAGE_SHARED, ret_error);
+    return kmr_ctl_precondition_require(vm->has_resource
+                                            ? KMR_CTL_OCCASION_START
+                                            : KMR_CTL_OCCASION_FIRST_START,
+                                        vm->name,
+                                        vm->definition->storage ==
+                                            KMR_CTL_STORAGE_SHARED);
 }
 
-static int check_start(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_start(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = vm->has_resource
-                  ? kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error)
-                  : kmr_ctl_vm_resource_check_id(vm->name, NULL, ret_error);
+    int err = vm->has_resource ? kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE)
+                               : kmr_ctl_vm_resource_check_id(vm->name, NULL);
 
     if (!err && vm->has_site && !vm->has_resource) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
+        return kmr_ctl_fail(
+            -ENOENT,
             "%s has a second site, so its resource needs a ticket; run: "
             "kemarictl site setup %s IN OUT",
             vm->name, vm->name);
     }
     if (err || (!vm->resource.running &&
-                ((err = kmr_ctl_site_record_check_boot(vm->name, ret_error)) ||
-                 (err = check_cluster(vm, ret_error)) ||
-                 (err = kmr_ctl_changed_replica_check(vm, ret_error))))) {
+                ((err = kmr_ctl_site_record_check_boot(vm->name)) ||
+                 (err = check_cluster(vm)) ||
+                 (err = kmr_ctl_changed_replica_check(vm))))) {
         return err;
     }
     printf("Plan: %s %s.\n", vm->name,
@@ -51,33 +52,33 @@ static int check_start(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
-static int complete_constraints(char **ret_error)
+static kmr_err complete_constraints(void)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     g_autoptr(GString) changes = g_string_new(NULL);
-    int err = kmr_ctl_cib_read(&cib, ret_error);
+    int err = kmr_ctl_cib_read(&cib);
 
     if (!err) {
         kmr_ctl_constraints_complete(cib.config, changes);
     }
-    if (changes->len > 0 && !(err = kmr_ctl_cib_commit(&cib, ret_error))) {
+    if (changes->len > 0 && !(err = kmr_ctl_cib_commit(&cib))) {
         fputs(changes->str, stdout);
     }
     return err;
 }
 
-static int start(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err start(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_precondition_establish(ret_error);
+    int err = kmr_ctl_precondition_establish();
 
     if (!err && op->resuming) {
-        err = kmr_ctl_create_replicas(vm, ret_error);
+        err = kmr_ctl_create_replicas(vm);
     }
-    err = err ? err : kmr_ctl_vm_resource_create(vm->name, ret_error);
-    err = err ? err : complete_constraints(ret_error);
-    err = err ? err : kmr_ctl_vm_clear_failures(vm, ret_error);
-    if (!err && !(err = kmr_ctl_vm_start(vm, ret_error))) {
+    err = err ? err : kmr_ctl_vm_resource_create(vm->name);
+    err = err ? err : complete_constraints();
+    err = err ? err : kmr_ctl_vm_clear_failures(vm);
+    if (!err && !(err = kmr_ctl_vm_start(vm))) {
         printf("%s runs on %s\n", vm->name, vm->primary);
     }
     if (!err && vm->resource.clone[0] && !vm->is_protected) {
@@ -106,9 +107,8 @@ static bool is_forced(const struct kmr_ctl_operation *op)
 }
 
 /* The command that waits for the guest's shutdown has the lock. */
-static int parse_stop(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse_stop(struct kmr_ctl_operation *op)
 {
-    (void)ret_error;
     if (is_forced(op)) {
         op->locking = KMR_CTL_LOCK_NONE;
     }
@@ -116,39 +116,34 @@ static int parse_stop(struct kmr_ctl_operation *op, char **ret_error)
 }
 
 /* Does the runner's checks, which it omits without the lock. */
-static int load_unlocked(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err load_unlocked(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_vm_load(vm, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_load(vm));
     if ((vm->unfinished.running && vm->resource.enabled) ||
         (vm->unfinished.kind & ~op->args->command->tolerates)) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     return vm->status->quorate
                ? 0
-               : kmr_ctl_error_set(ret_error, -ENOLINK,
-                                   "this node has no quorum; start more nodes, "
-                                   "and try again");
+               : kmr_ctl_fail(-ENOLINK,
+                              "this node has no quorum; start more nodes, "
+                              "and try again");
 }
 
-static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_stop(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
     g_autofree char *victims = NULL;
-    int err = is_forced(op) ? load_unlocked(op, ret_error) : 0;
 
-    if (err || (err = kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_RESOURCE,
-                                         ret_error))) {
-        return err;
-    }
+    TRY(is_forced(op) ? load_unlocked(op) : 0);
+    TRY(kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_RESOURCE));
     if (vm->resource.enabled &&
-        kmr_ctl_consequences_check_stop(vm->resource.id, &victims) == -EBUSY) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        CATCH(&victims, kmr_ctl_consequences_check_stop(vm->resource.id)) ==
+            -EBUSY) {
+        return kmr_ctl_fail(
+            -EBUSY,
             "other resources depend on %s; to stop them too, run: pcs "
             "resource disable %s --wait%s",
             vm->name, vm->resource.id, victims);
@@ -173,25 +168,23 @@ static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
  * Pacemaker may be busy for minutes, so kemarid kills the guest. Until the
  * resource has stopped, a takeover or an earlier promote can bring it back.
  */
-static int force_off(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err force_off(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = FORCE_TIMEOUT_MS };
-    int err = kmr_ctl_vm_resource_enable(vm->name, false, ret_error);
+    int err = kmr_ctl_vm_resource_enable(vm->name, false);
 
-    while (
-        !err && kmr_ctl_wait_next(&wait) &&
-        !(err = kmr_ctl_vm_resource_get(vm->name, &vm->resource, ret_error))) {
+    while (!err && kmr_ctl_wait_next(&wait) &&
+           !(err = kmr_ctl_vm_resource_get(vm->name, &vm->resource))) {
         g_autofree char *refusal = NULL;
 
         /* Without the lock, another command may enable the resource again. */
         if (vm->resource.enabled) {
-            return kmr_ctl_error_set(ret_error, -EBUSY,
-                                     "%s was started again meanwhile",
-                                     vm->name);
+            return kmr_ctl_fail(-EBUSY, "%s was started again meanwhile",
+                                vm->name);
         }
-        if (kmr_ctl_vm_refresh(vm, NULL) == 0 && vm->primary[0] &&
+        if (QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 && vm->primary[0] &&
             !vm->pair->stale) {
-            kmr_ctl_vm_ask_primary(vm, "destroy", &refusal);
+            CATCH(&refusal, kmr_ctl_vm_ask_primary(vm, "destroy"));
             kmr_ctl_wait_progress(&wait, "%s: %s", vm->name,
                                   refusal ? refusal : "forced off");
         } else if (kmr_ctl_pair_status_has_stuck_qemu(vm->pair)) {
@@ -201,13 +194,15 @@ static int force_off(struct kmr_ctl_vm *vm, char **ret_error)
             break;
         }
     }
-    return err ? err : kmr_ctl_vm_wait_stopped(vm, ret_error);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_vm_wait_stopped(vm);
 }
 
-static int stop(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err stop(struct kmr_ctl_operation *op)
 {
-    int err = is_forced(op) ? force_off(&op->vm, ret_error)
-                            : kmr_ctl_vm_stop(&op->vm, ret_error);
+    int err = is_forced(op) ? force_off(&op->vm) : kmr_ctl_vm_stop(&op->vm);
 
     if (!err) {
         printf("%s is stopped\n", op->vm.name);
@@ -236,9 +231,8 @@ KMR_CTL_COMMAND(stop) = {
     .run = stop,
 };
 
-static int check_reset(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_reset(struct kmr_ctl_operation *op)
 {
-    (void)ret_error;
     printf("Plan: %s is reset on %s, and loses its unsaved data.\n",
            op->vm.name, op->vm.primary);
     return 0;
@@ -248,16 +242,15 @@ static int check_reset(struct kmr_ctl_operation *op, char **ret_error)
  * Unlike `virsh reset`, kemarid also resumes a guest that a fault has stopped,
  * and only while it is the owner.
  */
-static int reset(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err reset(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_vm_ask_primary(vm, "reset", ret_error);
+    int err = kmr_ctl_vm_ask_primary(vm, "reset");
 
     if (!err) {
         printf("%s was reset, and is booting on %s\n", vm->name, vm->primary);
     }
-    return kmr_ctl_error_prefix(ret_error, err,
-                                "cannot reset %s on %s: ", vm->name,
+    return kmr_ctl_error_prefix(err, "cannot reset %s on %s: ", vm->name,
                                 vm->primary);
 }
 

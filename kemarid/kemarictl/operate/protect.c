@@ -24,26 +24,26 @@ static bool was_interrupted(const char *vm)
 {
     struct kmr_ctl_unfinished unfinished;
 
-    return kmr_ctl_unfinished_get(vm, &unfinished, NULL) == 0 &&
+    return QUIETLY(kmr_ctl_unfinished_get(vm, &unfinished)) == 0 &&
            unfinished.kind == KMR_CTL_UNFINISHED_PROTECT;
 }
 
-static int check_promotable(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_promotable(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
     int err;
 
-    if ((err = kmr_ctl_operation_lock(op, ret_error)) ||
-        (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error)) ||
+    if ((err = kmr_ctl_operation_lock(op)) ||
+        (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE)) ||
         (vm->resource.clone[0] && !op->resuming)) {
         return err;
     }
     if (vm->unfinished.kind && !op->resuming) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     if (!vm->resource.clone[0] &&
         (err = kmr_ctl_vm_resource_make_promotable(vm->name, vm->resource.id,
-                                                   true, ret_error))) {
+                                                   true))) {
         return err;
     }
     printf("Plan: %s becomes the promotable clone %s-clone.\n", vm->name,
@@ -53,33 +53,28 @@ static int check_promotable(struct kmr_ctl_operation *op, char **ret_error)
 }
 
 /* Without its constraints, the VM must stay where it is. */
-static int start_placeholder(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err start_placeholder(struct kmr_ctl_vm *vm)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     g_autofree char *pin = g_strdup_printf(PIN_ID, vm->name);
     g_autofree char *placeholder =
         g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm->name);
-    int err;
 
-    if ((err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_GUEST, ret_error)) ||
-        (err = kmr_ctl_cib_read(&cib, ret_error)) ||
-        (err = kmr_ctl_placeholder_start(&cib, vm->name, vm->primary, true,
-                                         ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_GUEST));
+    TRY(kmr_ctl_cib_read(&cib));
+    TRY(kmr_ctl_placeholder_start(&cib, vm->name, vm->primary, true));
     kmr_ctl_constraints_move(cib.config, vm->resource.id, placeholder);
     kmr_ctl_constraints_pin(cib.config, pin, vm->resource.id, vm->primary);
     kmr_ctl_constraints_opt_in(cib.config, vm->resource.id, vm->primary);
-    return kmr_ctl_cib_commit(&cib, ret_error);
+    return kmr_ctl_cib_commit(&cib);
 }
 
-static int end_placeholder(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err end_placeholder(const struct kmr_ctl_vm *vm)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     g_autofree char *clone = g_strconcat(vm->resource.id, "-clone", NULL);
     g_autofree char *pin =
         g_strdup_printf("constraints/*[@id='" PIN_ID "']", vm->name);
-    int err;
 
     /*
      * The running monitor has the primitive's options, so only a probe tells
@@ -87,73 +82,71 @@ static int end_placeholder(const struct kmr_ctl_vm *vm, char **ret_error)
      * the more.
      */
     if (vm->primary[0]) {
-        kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh", "--resource",
-                                     clone, "--node", vm->primary),
-                            NULL, PROMOTE_TIMEOUT_MS, NULL, NULL);
-        kmr_ctl_vm_resource_wait(vm->name, true, PROMOTE_TIMEOUT_MS, NULL);
+        QUIETLY(kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh",
+                                             "--resource", clone, "--node",
+                                             vm->primary),
+                                    NULL, PROMOTE_TIMEOUT_MS, NULL));
+        QUIETLY(kmr_ctl_vm_resource_wait(vm->name, true, PROMOTE_TIMEOUT_MS));
     }
-    if ((err = kmr_ctl_cib_read(&cib, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_read(&cib));
     kmr_xml_drop_all(cib.config, pin);
     kmr_ctl_placeholder_end(cib.config, vm->name, clone);
-    return kmr_ctl_cib_commit(&cib, ret_error);
+    return kmr_ctl_cib_commit(&cib);
 }
 
 /*
  * To Pacemaker, the guest's instance is unpromoted for a moment. That would
  * stop the resources that depend on it.
  */
-static int make_promotable(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err make_promotable(struct kmr_ctl_vm *vm)
 {
     bool has_placeholder = vm->unfinished.kind == KMR_CTL_UNFINISHED_PROTECT;
     int err = 0;
 
     if (!has_placeholder && vm->resource.running &&
-        kmr_ctl_vm_resource_check_dependents(&vm->resource, NULL) != 0) {
+        QUIETLY(kmr_ctl_vm_resource_check_dependents(&vm->resource)) != 0) {
         has_placeholder = true;
-        err = start_placeholder(vm, ret_error);
+        err = start_placeholder(vm);
     }
     if (!err && !vm->resource.clone[0]) {
         err = kmr_ctl_vm_resource_make_promotable(vm->name, vm->resource.id,
-                                                  false, ret_error);
+                                                  false);
     }
-    err = err ? err : kmr_ctl_boot_time_allow(vm->name, false, NULL, ret_error);
-    err = err ? err : kmr_ctl_vm_clear_failures(vm, ret_error);
-    return err || !has_placeholder ? err : end_placeholder(vm, ret_error);
+    err = err ? err : kmr_ctl_boot_time_allow(vm->name, false, NULL);
+    err = err ? err : kmr_ctl_vm_clear_failures(vm);
+    return err || !has_placeholder ? err : end_placeholder(vm);
 }
 
-static int check_protect(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_protect(struct kmr_ctl_operation *op)
 {
     if (op->vm.suspended_s == 0) {
         int err = op->vm.is_protected
                       ? 0
-                      : kmr_ctl_protection_check_resource(&op->vm, ret_error);
+                      : kmr_ctl_protection_check_resource(&op->vm);
 
         if (err != -ENOTSUP && !was_interrupted(op->vm.name)) {
             return err;
         }
-        g_clear_pointer(ret_error, g_free);
-        return check_promotable(op, ret_error);
+        return check_promotable(op);
     }
     printf("Plan: the suspension of %s ends.\n", op->vm.name);
     /* It may belong to a command that is changing the VM. */
-    return kmr_ctl_operation_lock(op, ret_error);
+    return kmr_ctl_operation_lock(op);
 }
 
-static int protect(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err protect(struct kmr_ctl_operation *op)
 {
     const bool *needs_clone = op->state;
 
     op->await_protection = true;
     if (*needs_clone) {
-        return make_promotable(&op->vm, ret_error);
+        return make_promotable(&op->vm);
     }
     if (op->vm.suspended_s != 0) {
-        return kmr_ctl_protection_resume(&op->vm, ret_error);
+        return kmr_ctl_protection_resume(&op->vm);
     }
     if (kmr_ctl_pair_status_is(op->vm.pair, "degraded") && op->vm.runs_here) {
-        kmr_ctl_vm_ask_primary(&op->vm, "resync", NULL);
+        QUIETLY(kmr_ctl_vm_ask_primary(&op->vm, "resync"));
     }
     return 0;
 }
@@ -180,8 +173,9 @@ static int make_promotable_main(const struct kmr_ctl_args *args)
 {
     g_autofree char *error = NULL;
 
-    kmr_ctl_vm_resource_make_promotable(args->operands[0], args->operands[1],
-                                        false, &error);
+    CATCH(&error,
+          kmr_ctl_vm_resource_make_promotable(args->operands[0],
+                                              args->operands[1], false));
     return kmr_ctl_error_exit_status(error);
 }
 
@@ -193,7 +187,7 @@ KMR_CTL_COMMAND(make_promotable) = {
     .main = make_promotable_main,
 };
 
-static int parse_duration(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse_duration(struct kmr_ctl_operation *op)
 {
     const char *text = kmr_ctl_command_value(op->args, "--for");
     unsigned *seconds = op->state;
@@ -201,25 +195,24 @@ static int parse_duration(struct kmr_ctl_operation *op, char **ret_error)
     *seconds =
         kmr_ctl_timestamp_duration_s(text ? text : "", KMR_SUSPENSION_MAX_S);
     if (*seconds == 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "unprotect needs a duration from 1s to 24h, such as --for=30m");
     }
     return 0;
 }
 
-static int check_unprotect(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_unprotect(struct kmr_ctl_operation *op)
 {
-    (void)ret_error;
     printf("Plan: %s runs without a standby, and crashes if %s fails.\n",
            op->vm.name, op->vm.primary);
     return 0;
 }
 
-static int unprotect(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err unprotect(struct kmr_ctl_operation *op)
 {
     const unsigned *seconds = op->state;
-    int err = kmr_ctl_protection_suspend(&op->vm, *seconds, ret_error);
+    int err = kmr_ctl_protection_suspend(&op->vm, *seconds);
 
     if (!err) {
         printf("%s is unprotected for %s, or until: kemarictl protect %s\n",
@@ -247,10 +240,10 @@ KMR_CTL_COMMAND(unprotect) = {
     .run = unprotect,
 };
 
-static int resync(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err resync(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_vm_ask_primary(vm, "resync", ret_error);
+    int err = kmr_ctl_vm_ask_primary(vm, "resync");
 
     if (!err && vm->is_protected) {
         printf("%s is protected already\n", vm->name);

@@ -8,15 +8,15 @@
 #include "kemarictl/vm/pair_status.h"
 
 /* Only a node with the newest data is sure to have the present sizes. */
-static int measure(const struct kmr_ctl_vm *vm,
-                   struct kmr_ctl_provision *provision, char **ret_error)
+static kmr_err measure(const struct kmr_ctl_vm *vm,
+                       struct kmr_ctl_provision *provision)
 {
     provision->source =
         vm->generation == 0 ? vm->definition->origin : kmr_ctl_vm_data_node(vm);
     for (unsigned i = 0; !provision->source && i < vm->replica_count; i++) {
         if (vm->replicas[i].current && vm->replicas[i].unusable) {
-            return kmr_ctl_error_set(
-                ret_error, -ENOENT,
+            return kmr_ctl_fail(
+                -ENOENT,
                 "%s has a current replica of %s, but lacks an image of it, and "
                 "no online node has a copy. Put that image back, start the "
                 "node with another current replica, or run: kemarictl restore "
@@ -25,19 +25,18 @@ static int measure(const struct kmr_ctl_vm *vm,
         }
     }
     if (!provision->source) {
-        return kmr_ctl_error_set(ret_error, -ESTALE,
-                                 "no online node has a current replica of %s; "
-                                 "see: kemarictl status %s",
-                                 vm->name, vm->name);
+        return kmr_ctl_fail(-ESTALE,
+                            "no online node has a current replica of %s; "
+                            "see: kemarictl status %s",
+                            vm->name, vm->name);
     }
-    return kmr_ctl_provision_ask_sizes(provision, ret_error);
+    return kmr_ctl_provision_ask_sizes(provision);
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_provision *provision = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
     *provision = (struct kmr_ctl_provision){
         .xml = vm->definition->xml,
@@ -47,25 +46,22 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         .only_missing = true,
         .only_online = true,
     };
-    if ((err = kmr_ctl_definition_validate(vm->definition, ret_error)) ||
-        (provision->replicated && (err = measure(vm, provision, ret_error)))) {
-        return err;
+    TRY(kmr_ctl_definition_validate(vm->definition));
+    if (provision->replicated) {
+        TRY(measure(vm, provision));
     }
     printf("Plan: each host gets the images of %s that it lacks.\n", vm->name);
-    return kmr_ctl_provision(provision, ret_error);
+    return kmr_ctl_provision(provision);
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_provision *provision = op->state;
-    int err;
 
     provision->apply = true;
-    if ((err = kmr_ctl_provision(provision, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_provision(provision));
     if (kmr_ctl_pair_status_is(op->vm.pair, "degraded")) {
-        kmr_ctl_vm_ask_primary(&op->vm, "resync", NULL);
+        QUIETLY(kmr_ctl_vm_ask_primary(&op->vm, "resync"));
     }
     printf("%s: each online host has its files\n", op->vm.name);
     return 0;

@@ -28,8 +28,7 @@ struct rebalance {
 };
 
 /* Replaces `*plan`. */
-static int refresh_plan(const struct rebalance *state, json_t **plan,
-                        char **ret_error)
+static kmr_err refresh_plan(const struct rebalance *state, json_t **plan)
 {
     g_autoptr(GString) bound = g_string_new("bound=");
     json_t *item;
@@ -41,11 +40,11 @@ static int refresh_plan(const struct rebalance *state, json_t **plan,
     }
     g_clear_pointer(plan, json_decref);
     err = kmr_ctl_client_call(KMR_ARGV("rebalance", bound->str),
-                              KMR_CTL_CLIENT_WAIT_MS, plan, ret_error);
+                              KMR_CTL_CLIENT_WAIT_MS, plan);
     json_array_foreach(state->aligned, i, item) {
         json_array_insert(json_object_get(*plan, "moves"), i, item);
     }
-    return kmr_ctl_error_prefix(ret_error, err, "cannot rebalance: ");
+    return kmr_ctl_error_prefix(err, "cannot rebalance: ");
 }
 
 /* Leaves out the first VM whose handover is refused. Returns false if none. */
@@ -60,8 +59,8 @@ static bool bind_refused(struct rebalance *state, const json_t *plan)
 
         if (kmr_ctl_json_is(move, "role", "primary") &&
             !kmr_ctl_json_contains(state->bound, vm) &&
-            kmr_ctl_consequences_check_handover(json_string_value(vm),
-                                                &refusal) != 0) {
+            CATCH(&refusal, kmr_ctl_consequences_check_handover(
+                                json_string_value(vm))) != 0) {
             puts(refusal);
             json_array_append(state->bound, vm);
             return true;
@@ -79,21 +78,19 @@ static void clear(void *data)
 }
 
 /* Fills `state` from the constraints and the present places of the QEMUs. */
-static int apply_constraints(struct rebalance *state, json_t **plan,
-                             char **ret_error)
+static kmr_err apply_constraints(struct rebalance *state, json_t **plan)
 {
     int err;
 
     clear(state);
     state->bound = json_array();
     state->aligned = json_array();
-    err = kmr_ctl_consequences_place_standbys(state->bound, state->aligned,
-                                              ret_error);
+    err = kmr_ctl_consequences_place_standbys(state->bound, state->aligned);
     if (err) {
-        return kmr_ctl_error_prefix(ret_error, err, "cannot rebalance: ");
+        return kmr_ctl_error_prefix(err, "cannot rebalance: ");
     }
     do {
-        err = refresh_plan(state, plan, ret_error);
+        err = refresh_plan(state, plan);
     } while (!err && bind_refused(state, *plan));
     return err;
 }
@@ -140,33 +137,30 @@ static bool is_at(const struct kmr_info_pair *pair, const json_t *move,
 }
 
 /* Returns once the VM is protected in its new place. */
-static int make_move(struct kmr_ctl_vm *vm, const json_t *move,
-                     char **ret_error)
+static kmr_err make_move(struct kmr_ctl_vm *vm, const json_t *move)
 {
     long long generation = vm->generation;
     int err;
 
     /* A handover has no direction, and would move the guest back. */
     if (!is_at(vm->pair, move, "from")) {
-        return kmr_ctl_error_set(
-            ret_error, -EAGAIN,
-            "%s is not moved: its status has changed; try again", vm->name);
+        return kmr_ctl_fail(
+            -EAGAIN, "%s is not moved: its status has changed; try again",
+            vm->name);
     }
     print_move("Moving", move);
     /* A handover only swaps the roles, so both nodes have the data already. */
     if (!kmr_ctl_json_is(move, "role", "primary")) {
         err = kmr_ctl_move_replace(vm, KMR_CTL_STANDBY,
-                                   kmr_ctl_json_str(move, "to"), ret_error);
-    } else if (!(err = kmr_ctl_vm_move(vm, "handover", ret_error))) {
-        err = kmr_ctl_protection_wait_replaced(vm, generation, ret_error);
+                                   kmr_ctl_json_str(move, "to"));
+    } else if (!(err = kmr_ctl_vm_move(vm, "handover"))) {
+        err = kmr_ctl_protection_wait_replaced(vm, generation);
     }
-    kmr_ctl_error_prefix(ret_error, err,
-                         "the move of %s has failed: ", vm->name);
+    err = kmr_ctl_error_prefix(err, "the move of %s has failed: ", vm->name);
     if (!err && !is_at(vm->pair, move, "to")) {
-        return kmr_ctl_error_set(
-            ret_error, -EIO,
-            "%s has not moved as planned; see kemarid's log on %s", vm->name,
-            vm->primary);
+        return kmr_ctl_fail(
+            -EIO, "%s has not moved as planned; see kemarid's log on %s",
+            vm->name, vm->primary);
     }
     return err;
 }
@@ -175,17 +169,16 @@ static int make_move(struct kmr_ctl_vm *vm, const json_t *move,
  * Adds a move to the set `made`. A move that comes up again was undone, as by a
  * constraint in Pacemaker, and repeating it would never end.
  */
-static int note_move(GHashTable *made, const char *vm, const json_t *move,
-                     char **ret_error)
+static kmr_err note_move(GHashTable *made, const char *vm, const json_t *move)
 {
     char *key = g_strjoin(" ", vm, kmr_ctl_json_str(move, "role"),
                           kmr_ctl_json_str(move, "to"), NULL);
 
     return g_hash_table_add(made, key)
                ? 0
-               : kmr_ctl_error_set(ret_error, -ELOOP,
-                                   "%s has moved back; see kemarictl events %s",
-                                   vm, vm);
+               : kmr_ctl_fail(-ELOOP,
+                              "%s has moved back; see kemarictl events %s", vm,
+                              vm);
 }
 
 static json_t *first_move(const json_t *plan)
@@ -194,24 +187,24 @@ static json_t *first_move(const json_t *plan)
 }
 
 /* Makes `move`, if it is still the first one once its VM is locked. */
-static int lock_and_move(struct kmr_ctl_operation *op, GHashTable *made,
-                         const json_t *move, char **ret_error)
+static kmr_err lock_and_move(struct kmr_ctl_operation *op, GHashTable *made,
+                             const json_t *move)
 {
     struct rebalance *state = op->state;
     json_auto_t *plan = NULL;
     int err;
 
     op->vm.name = kmr_ctl_json_str(move, "vm");
-    if (!(err = kmr_ctl_operation_lock(op, ret_error)) &&
-        !(err = refresh_plan(state, &plan, ret_error)) &&
+    if (!(err = kmr_ctl_operation_lock(op)) &&
+        !(err = refresh_plan(state, &plan)) &&
         json_equal(move, first_move(plan))) {
         if (json_array_size(state->aligned) > 0 &&
             !is_at(op->vm.pair, move, "from")) {
             /* Pacemaker obeys a new constraint, too, and has moved the VM. */
-            err = kmr_ctl_protection_wait(&op->vm, ret_error);
-            err = err ? err : apply_constraints(state, &plan, ret_error);
-        } else if (!(err = note_move(made, op->vm.name, move, ret_error))) {
-            err = make_move(&op->vm, move, ret_error);
+            err = kmr_ctl_protection_wait(&op->vm);
+            err = err ? err : apply_constraints(state, &plan);
+        } else if (!(err = note_move(made, op->vm.name, move))) {
+            err = make_move(&op->vm, move);
             json_array_remove(state->aligned, 0);
         }
     }
@@ -235,10 +228,10 @@ static void print_plan(const json_t *plan)
 }
 
 /* A real run plans again after each move. */
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     json_auto_t *plan = NULL;
-    int err = apply_constraints(op->state, &plan, ret_error);
+    int err = apply_constraints(op->state, &plan);
 
     if (!err && op->dry_run) {
         print_plan(plan);
@@ -246,7 +239,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     return err;
 }
 
-static int rebalance(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err rebalance(struct kmr_ctl_operation *op)
 {
     g_autoptr(GHashTable) made =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
@@ -255,8 +248,7 @@ static int rebalance(struct kmr_ctl_operation *op, char **ret_error)
     int err = 0;
 
     while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = refresh_plan(op->state, &plan, ret_error)) &&
-           first_move(plan)) {
+           !(err = refresh_plan(op->state, &plan)) && first_move(plan)) {
         /*
          * The VM keeps its standby here. In kemarid's queue, it would have
          * none.
@@ -265,7 +257,7 @@ static int rebalance(struct kmr_ctl_operation *op, char **ret_error)
             kmr_ctl_wait_progress(
                 &wait, "Waiting for the synchronizations of other VMs");
         } else {
-            err = lock_and_move(op, made, first_move(plan), ret_error);
+            err = lock_and_move(op, made, first_move(plan));
         }
     }
     if (!err) {

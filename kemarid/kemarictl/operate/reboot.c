@@ -30,25 +30,25 @@ static bool is_running(const struct kmr_ctl_vm *vm)
            g_str_equal(vm->pair->primary.run_state, "running");
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct reboot *reboot = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
     const char *state = vm->pair->primary.run_state;
 
     if (!vm->resource.enabled) {
-        return kmr_ctl_error_set(
-            ret_error, -ESRCH,
+        return kmr_ctl_fail(
+            -ESRCH,
             "%s is being stopped; to boot it again, run: kemarictl start %s",
             vm->name, vm->name);
     }
     /* A guest that is just starting has no state yet, or that of a new QEMU. */
     if (*state && !g_str_equal(state, "running") &&
         !g_str_equal(state, "prelaunch")) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "%s cannot shut down in the state %s; see: "
-                                 "kemarictl status %s",
-                                 vm->name, state, vm->name);
+        return kmr_ctl_fail(-EBUSY,
+                            "%s cannot shut down in the state %s; see: "
+                            "kemarictl status %s",
+                            vm->name, state, vm->name);
     }
     reboot->shutdown_s = kmr_ctl_boot_time_shutdown_s(vm->name, &vm->resource);
     printf("Plan: %s shuts down, and boots on %s with its present "
@@ -64,29 +64,25 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
  * At first, libvirt prefers the guest agent to the power button. The domain is
  * addressed by its number, so that a late request cannot reach the new guest.
  */
-static int ask_guest(struct reboot *reboot, const struct kmr_ctl_vm *vm,
-                     char **ret_error)
+static kmr_err ask_guest(struct reboot *reboot, const struct kmr_ctl_vm *vm)
 {
     const char *mode = reboot->domain ? "--mode=acpi" : NULL;
 
     if (!reboot->domain) {
         g_autofree char *number = NULL;
-        int err = kmr_ctl_nodes_virsh(vm->primary, KMR_ARGV("domid", vm->name),
-                                      NULL, &number, ret_error);
 
-        if (err) {
-            return err;
-        }
+        TRY(kmr_ctl_nodes_virsh(vm->primary, KMR_ARGV("domid", vm->name), NULL,
+                                &number));
         reboot->domain = g_strconcat("--domain=", g_strstrip(number), NULL);
     }
     return kmr_ctl_nodes_virsh(vm->primary,
                                KMR_ARGV("shutdown", reboot->domain, mode), NULL,
-                               NULL, ret_error);
+                               NULL);
 }
 
 /* Follows the guest to another QEMU. Returns -ESRCH if it has ended instead. */
-static int follow(struct reboot *reboot, const struct kmr_ctl_vm *vm,
-                  json_t *guests, char **ret_error)
+static kmr_err follow(struct reboot *reboot, const struct kmr_ctl_vm *vm,
+                      json_t *guests)
 {
     g_autofree char *error = NULL;
     int err;
@@ -94,9 +90,8 @@ static int follow(struct reboot *reboot, const struct kmr_ctl_vm *vm,
     if (strcmp(vm->instance, reboot->instance) == 0) {
         return 0;
     }
-    if ((err = kmr_ctl_uptime_check(guests, &error))) {
-        return err == -ESRCH ? err
-                             : kmr_ctl_error_set(ret_error, err, "%s", error);
+    if ((err = CATCH(&error, kmr_ctl_uptime_check(guests)))) {
+        return err == -ESRCH ? err : kmr_ctl_fail(err, "%s", error);
     }
     if (vm->instance[0]) {
         g_strlcpy(reboot->instance, vm->instance, sizeof(reboot->instance));
@@ -106,8 +101,8 @@ static int follow(struct reboot *reboot, const struct kmr_ctl_vm *vm,
 }
 
 /* A guest that is still booting misses the button, so that is repeated. */
-static int shut_down(struct reboot *reboot, struct kmr_ctl_vm *vm,
-                     json_t *guests, char **ret_error)
+static kmr_err shut_down(struct reboot *reboot, struct kmr_ctl_vm *vm,
+                         json_t *guests)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = reboot->shutdown_s * 1000 };
     g_autofree char *failure = NULL;
@@ -116,15 +111,15 @@ static int shut_down(struct reboot *reboot, struct kmr_ctl_vm *vm,
 
     g_strlcpy(reboot->instance, vm->instance, sizeof(reboot->instance));
     while (kmr_ctl_wait_next(&wait)) {
-        if (kmr_ctl_vm_refresh(vm, NULL) != 0) {
+        if (QUIETLY(kmr_ctl_vm_refresh(vm)) != 0) {
             continue;
         }
-        if ((err = follow(reboot, vm, guests, ret_error))) {
+        if ((err = follow(reboot, vm, guests))) {
             return err == -ESRCH ? 0 : err;
         }
         if (is_running(vm) && kmr_now_ms() >= due_ms) {
             g_clear_pointer(&failure, g_free);
-            ask_guest(reboot, vm, &failure);
+            CATCH(&failure, ask_guest(reboot, vm));
             due_ms = kmr_now_ms() + KMR_POWER_BUTTON_RETRY_MS;
         } else if (failure && is_running(vm) &&
                    kmr_now_ms() + KMR_POWER_BUTTON_RETRY_MS / 2 >= due_ms) {
@@ -132,21 +127,20 @@ static int shut_down(struct reboot *reboot, struct kmr_ctl_vm *vm,
             kmr_ctl_wait_progress(&wait, "  %s", failure);
         }
     }
-    return kmr_ctl_error_set(
-        ret_error, -ETIMEDOUT,
+    return kmr_ctl_fail(
+        -ETIMEDOUT,
         "%s has not shut down in %u s, and boots again if it still does; to "
         "force it off, run: kemarictl stop %s --force",
         vm->name, reboot->shutdown_s, vm->name);
 }
 
-static int await_boot(struct kmr_ctl_vm *vm, const char *old, char **ret_error)
+static kmr_err await_boot(struct kmr_ctl_vm *vm, const char *old)
 {
     struct kmr_ctl_wait wait = { 0 };
-    int err =
-        kmr_ctl_boot_time_allow(vm->name, false, &wait.timeout_ms, ret_error);
+    int err = kmr_ctl_boot_time_allow(vm->name, false, &wait.timeout_ms);
 
     while (!err && kmr_ctl_wait_next(&wait)) {
-        bool answers = kmr_ctl_vm_refresh(vm, NULL) == 0;
+        bool answers = QUIETLY(kmr_ctl_vm_refresh(vm)) == 0;
 
         if (answers && is_running(vm) && strcmp(vm->instance, old) != 0) {
             return 0;
@@ -154,22 +148,24 @@ static int await_boot(struct kmr_ctl_vm *vm, const char *old, char **ret_error)
         if (answers) {
             kmr_ctl_vm_await_hashing(vm, &wait);
         }
-        err = kmr_ctl_vm_resource_get(vm->name, &vm->resource, ret_error);
+        err = kmr_ctl_vm_resource_get(vm->name, &vm->resource);
         if (!err && !vm->resource.enabled) {
-            return kmr_ctl_error_set(ret_error, -ESRCH,
-                                     "%s was stopped meanwhile; to boot it, "
-                                     "run: kemarictl start %s",
-                                     vm->name, vm->name);
+            return kmr_ctl_fail(-ESRCH,
+                                "%s was stopped meanwhile; to boot it, "
+                                "run: kemarictl start %s",
+                                vm->name, vm->name);
         }
     }
-    return err ? err
-               : kmr_ctl_error_set(ret_error, -ETIMEDOUT,
-                                   "%s has shut down, but has not booted; see: "
-                                   "kemarictl status %s",
-                                   vm->name, vm->name);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(-ETIMEDOUT,
+                        "%s has shut down, but has not booted; see: "
+                        "kemarictl status %s",
+                        vm->name, vm->name);
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct reboot *reboot = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
@@ -177,13 +173,11 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     printf("%s: shutting down\n", vm->name);
-    if ((err = kmr_ctl_uptime_begin(vm->name, &guests, ret_error)) ||
-        (err = kmr_ctl_on_poweroff_request_reboot(vm->name, ret_error)) ||
-        (err = shut_down(reboot, vm, guests, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_uptime_begin(vm->name, &guests));
+    TRY(kmr_ctl_on_poweroff_request_reboot(vm->name));
+    TRY(shut_down(reboot, vm, guests));
     printf("%s: booting\n", vm->name);
-    err = await_boot(vm, reboot->instance, ret_error);
+    err = await_boot(vm, reboot->instance);
     /* The request is still there if the guest has ended in another way. */
     kmr_ctl_on_poweroff_take_reboot(vm->name);
     if (!err) {

@@ -13,51 +13,46 @@
 #define WAIT_MS 120000 /* kemarid inspects the disk images twice. */
 
 /* Has kemarid inspect the local replica, and prints what it would do. */
-static int preview(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err preview(struct kmr_ctl_operation *op)
 {
     g_autofree char *text = NULL;
-    int err =
-        kmr_ctl_client_call(KMR_ARGV(op->args->command->name, op->vm.name),
-                            WAIT_MS, NULL, &text);
+    int err = CATCH(&text, kmr_ctl_client_call(KMR_ARGV(op->args->command->name,
+                                                        op->vm.name),
+                                               WAIT_MS, NULL));
 
     if (err != KMR_CTL_USAGE) {
-        return kmr_ctl_error_set(ret_error, err, "%s", text);
+        return kmr_ctl_fail(err, "%s", text);
     }
     puts(text);
-    return kmr_ctl_vm_refresh(&op->vm, ret_error);
+    return kmr_ctl_vm_refresh(&op->vm);
 }
 
-static int apply(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err apply(struct kmr_ctl_operation *op)
 {
     return kmr_ctl_client_call(KMR_ARGV(op->args->command->name, op->vm.name,
                                         "--accept-data-loss"),
-                               WAIT_MS, NULL, ret_error);
+                               WAIT_MS, NULL);
 }
 
 /* The command has to work without quorum, and without Pacemaker. */
-static int lock_if_possible(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err lock_if_possible(struct kmr_ctl_operation *op)
 {
-    int err = kmr_ctl_operation_lock(op, ret_error);
+    int err = kmr_ctl_operation_lock(op);
 
     if (err != -ENOLINK && err != -EHOSTDOWN && err != -EIO) {
         return err;
     }
-    g_clear_pointer(ret_error, g_free);
-    kmr_ctl_unfinished_get(op->vm.name, &op->vm.unfinished, NULL);
-    return op->vm.unfinished.enforced ? kmr_ctl_operation_refuse(op, ret_error)
-                                      : 0;
+    QUIETLY(kmr_ctl_unfinished_get(op->vm.name, &op->vm.unfinished));
+    return op->vm.unfinished.enforced ? kmr_ctl_operation_refuse(op) : 0;
 }
 
-static int check_force_boot(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_force_boot(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
     const struct kmr_ctl_replica *local;
-    int err;
 
-    if ((err = lock_if_possible(op, ret_error)) ||
-        (err = preview(op, ret_error))) {
-        return err;
-    }
+    TRY(lock_if_possible(op));
+    TRY(preview(op));
     kmr_ctl_operation_loses(op, "Data is lost if %s still runs anywhere.",
                             vm->name);
     local = kmr_ctl_vm_replica(vm, vm->node);
@@ -75,9 +70,9 @@ static int check_force_boot(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
-static int force_boot(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err force_boot(struct kmr_ctl_operation *op)
 {
-    int err = apply(op, ret_error);
+    int err = apply(op);
 
     if (!err) {
         printf("%s counts as stopped, and may boot on %s; see: kemarictl "
@@ -101,9 +96,9 @@ KMR_CTL_COMMAND(force_boot) = {
     .run = force_boot,
 };
 
-static int check_discard(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_discard(struct kmr_ctl_operation *op)
 {
-    int err = preview(op, ret_error);
+    int err = preview(op);
     const struct kmr_ctl_replica *local =
         kmr_ctl_vm_replica(&op->vm, op->vm.node);
 
@@ -114,9 +109,9 @@ static int check_discard(struct kmr_ctl_operation *op, char **ret_error)
     return err;
 }
 
-static int discard(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err discard(struct kmr_ctl_operation *op)
 {
-    int err = apply(op, ret_error);
+    int err = apply(op);
 
     if (!err) {
         printf(

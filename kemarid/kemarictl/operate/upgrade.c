@@ -39,12 +39,10 @@ struct target {
 /* ---- Checks ---- */
 
 /* Completes `target`, if all nodes agree. `wanted` is a release, or "". */
-static int find_target(struct target *target, const char *wanted,
-                       char **ret_error)
+static kmr_err find_target(struct target *target, const char *wanted)
 {
     json_auto_t *request = json_pack("{s:s}", "release", wanted);
-    int err =
-        kmr_ctl_nodes_run("probe-emulator", request, &target->nodes, ret_error);
+    int err = kmr_ctl_nodes_run("probe-emulator", request, &target->nodes);
     const char *node, *first = NULL;
     json_t *result;
 
@@ -52,32 +50,31 @@ static int find_target(struct target *target, const char *wanted,
         const char *version = kmr_ctl_json_str(result, "version");
 
         if (*kmr_ctl_json_str(result, "error")) {
-            return kmr_ctl_error_set(ret_error, -EIO, "%s: %s", node,
-                                     kmr_ctl_json_str(result, "error"));
+            return kmr_ctl_fail(-EIO, "%s: %s", node,
+                                kmr_ctl_json_str(result, "error"));
         }
         if (*version && !first) {
             first = node;
             target->version = version;
             target->release = kmr_release_parse(version, NULL);
         } else if (*version && strcmp(version, target->version) != 0) {
-            return kmr_ctl_error_set(
-                ret_error, -EINVAL,
+            return kmr_ctl_fail(
+                -EINVAL,
                 "%s has QEMU %s, but %s has %s; install the same emulator "
                 "on each host",
                 first, target->version, node, version);
         }
     }
     if (!err && !first) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
+        return kmr_ctl_fail(
+            -ENOENT,
             "no node has an emulator; install one, or set 'emulator' in "
             "kemari.conf");
     }
     if (!err && *wanted && kmr_release_parse(wanted, NULL) != target->release) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "%s can start only QEMU %s; see 'emulator' in kemari.conf", first,
-            target->version);
+        return kmr_ctl_fail(
+            -EINVAL, "%s can start only QEMU %s; see 'emulator' in kemari.conf",
+            first, target->version);
     }
     return err;
 }
@@ -98,9 +95,8 @@ static uint16_t release_of(const struct kmr_ctl_vm *vm)
 }
 
 /* A guest cannot leave a new release again, so each host has to have it. */
-static int check_release(const struct kmr_ctl_vm *vm,
-                         const struct target *target, json_t *hosts,
-                         char **ret_error)
+static kmr_err check_release(const struct kmr_ctl_vm *vm,
+                             const struct target *target, json_t *hosts)
 {
     const char *node;
     json_t *value;
@@ -109,8 +105,8 @@ static int check_release(const struct kmr_ctl_vm *vm,
         return 0;
     }
     if (release_of(vm) > target->release) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "it runs on QEMU %s, and cannot go back to %s without a restart",
             vm->pair->primary.qemu, target->version);
     }
@@ -118,10 +114,10 @@ static int check_release(const struct kmr_ctl_vm *vm,
         const json_t *result = json_object_get(target->nodes, node);
 
         if (!*kmr_ctl_json_str(result, "version")) {
-            return kmr_ctl_error_set(ret_error, -EHOSTDOWN,
-                                     "%s %s, and each host needs QEMU %s", node,
-                                     result ? "has no emulator" : "is offline",
-                                     target->version);
+            return kmr_ctl_fail(-EHOSTDOWN,
+                                "%s %s, and each host needs QEMU %s", node,
+                                result ? "has no emulator" : "is offline",
+                                target->version);
         }
     }
     return 0;
@@ -131,9 +127,8 @@ static int check_release(const struct kmr_ctl_vm *vm,
  * Nor can it return to the engine of Kemari 0.2, which has no shadows, but may
  * have the same release. An offline host counts until the guest has left that.
  */
-static int check_engine(const struct kmr_ctl_vm *vm,
-                        const struct target *target, json_t *hosts,
-                        char **ret_error)
+static kmr_err check_engine(const struct kmr_ctl_vm *vm,
+                            const struct target *target, json_t *hosts)
 {
     g_autoptr(GString) old = g_string_new(NULL);
     bool has_left = vm->pair->shadows_mib != 0, is_offered = false;
@@ -153,82 +148,79 @@ static int check_engine(const struct kmr_ctl_vm *vm,
     if (old->len == 0 || (!has_left && !is_offered)) {
         return 0;
     }
-    return kmr_ctl_error_set(
-        ret_error, -EINVAL,
+    return kmr_ctl_fail(
+        -EINVAL,
         "a guest cannot return to the emulator of Kemari 0.2; first install "
         "kemari and kemari-qemu-" KMR_RELEASE_FORMAT " of Kemari 0.3 on %s",
         KMR_RELEASE_ARGS(target->release), old->str);
 }
 
-static int check_hosts(const struct kmr_ctl_vm *vm, const struct target *target,
-                       char **ret_error)
+static kmr_err check_hosts(const struct kmr_ctl_vm *vm,
+                           const struct target *target)
 {
     json_auto_t *hosts = NULL;
-    int err;
 
-    if ((err = kmr_ctl_nodes_hosts(vm->name, &hosts, ret_error)) ||
-        (err = check_release(vm, target, hosts, ret_error))) {
-        return err;
-    }
-    return check_engine(vm, target, hosts, ret_error);
+    TRY(kmr_ctl_nodes_hosts(vm->name, &hosts));
+    TRY(check_release(vm, target, hosts));
+    return check_engine(vm, target, hosts);
 }
 
 /* Refuses to move a guest onto other data, or away from its network. */
-static int check_handover(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err check_handover(const struct kmr_ctl_vm *vm)
 {
     const char *fault = *vm->pair->verify.mismatch ? vm->pair->verify.mismatch
                                                    : vm->pair->network.reason;
 
     if (!*vm->pair->verify.mismatch &&
         kmr_ctl_pair_status_network_is(vm->pair, "host-only")) {
-        return kmr_ctl_error_set(
-            ret_error, -EIO,
+        return kmr_ctl_fail(
+            -EIO,
             "%s; to get the new build of its QEMU release anyway, run this "
             "twice: kemarictl handover %s && kemarictl protect %s",
             fault, vm->name, vm->name);
     }
-    return *fault ? kmr_ctl_error_set(ret_error, -EIO, "%s", fault) : 0;
+    return *fault ? kmr_ctl_fail(-EIO, "%s", fault) : 0;
 }
 
-static int check_pair(const struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_pair(const struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
     int err;
 
     if (vm->suspended_s || kmr_ctl_pair_status_is(vm->pair, "unprotected") ||
         kmr_ctl_pair_status_is(vm->pair, "failed")) {
-        return kmr_ctl_error_set(ret_error, -EAGAIN, "it has no standby: %s",
-                                 kmr_ctl_pair_status_reason(vm->pair));
+        return kmr_ctl_fail(-EAGAIN, "it has no standby: %s",
+                            kmr_ctl_pair_status_reason(vm->pair));
     }
     if ((!runs_target(op, KMR_CTL_STANDBY) ||
          !runs_target(op, KMR_CTL_PRIMARY)) &&
         !kmr_ctl_pair_status_network_is_pending(vm->pair) &&
-        (err = check_handover(vm, ret_error))) {
+        (err = check_handover(vm))) {
         return err;
     }
     if (!runs_target(op, KMR_CTL_PRIMARY) &&
-        (err = kmr_ctl_consequences_check_handover(vm->name, ret_error))) {
+        (err = kmr_ctl_consequences_check_handover(vm->name))) {
         return err;
     }
     /* The node of each QEMU that is replaced has to admit a new standby. */
-    if ((!runs_target(op, KMR_CTL_STANDBY) &&
-         (err = kmr_ctl_protection_check_memory(vm, vm->standby, ret_error))) ||
-        (!runs_target(op, KMR_CTL_PRIMARY) &&
-         (err = kmr_ctl_protection_check_memory(vm, vm->primary, ret_error)))) {
-        return err;
+    if (!runs_target(op, KMR_CTL_STANDBY)) {
+        TRY(kmr_ctl_protection_check_memory(vm, vm->standby));
     }
-    return check_hosts(vm, op->state, ret_error);
+    if (!runs_target(op, KMR_CTL_PRIMARY)) {
+        TRY(kmr_ctl_protection_check_memory(vm, vm->primary));
+    }
+    return check_hosts(vm, op->state);
 }
 
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
     const char *release = kmr_ctl_command_value(op->args, "--release"),
                *rest = "";
 
     if (release && (kmr_release_parse(release, &rest) == 0 || *rest)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "'%s' is not a release of QEMU, such as 10.0",
-                                 release);
+        return kmr_ctl_fail(-EINVAL,
+                            "'%s' is not a release of QEMU, such as 10.0",
+                            release);
     }
     return 0;
 }
@@ -241,7 +233,7 @@ static bool is_running(const struct kmr_ctl_args *args,
            !kmr_ctl_pair_status_is_deleted(vm->pair);
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     const char *release = kmr_ctl_command_value(op->args, "--release");
     struct target *target = op->state;
@@ -250,21 +242,21 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
     puts("Checking the emulator on each node");
     /* The probes make each kemarid reread what is installed. */
-    if ((err = find_target(target, release ? release : "", ret_error)) ||
-        (err = kmr_ctl_vm_refresh(vm, ret_error))) {
+    if ((err = find_target(target, release ? release : "")) ||
+        (err = kmr_ctl_vm_refresh(vm))) {
         op->halt = true;
     } else if (!is_running(op->args, vm)) {
         printf("%s is stopped, and needs no upgrade\n", vm->name);
     } else if (vm->resource.clone[0]) {
         printf("Plan: %s and its standby run QEMU %s.\n", vm->name,
                target->version);
-        err = kmr_ctl_error_prefix(ret_error, check_pair(op, ret_error),
+        err = kmr_ctl_error_prefix(check_pair(op),
                                    "%s is not upgraded: ", vm->name);
     } else if (runs_target(op, KMR_CTL_PRIMARY)) {
         printf("%s is up to date: QEMU %s\n", vm->name, target->version);
     } else {
-        err = kmr_ctl_error_set(
-            ret_error, -ENOTSUP,
+        err = kmr_ctl_fail(
+            -ENOTSUP,
             "%s is not promotable; to upgrade it, run: pcs resource %s %s",
             vm->name, release_of(vm) == target->release ? "move" : "restart",
             vm->resource.id);
@@ -275,15 +267,15 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 /* ---- Steps ---- */
 
 /* Reports why the first standby since the last move has failed. */
-static int explain(const char *vm, const char *fallback, char **ret_error)
+static kmr_err explain(const char *vm, const char *fallback)
 {
     json_auto_t *events = NULL;
     const char *cause = NULL;
     json_t *event;
     size_t i;
 
-    kmr_ctl_client_call(KMR_ARGV("events", vm), KMR_CTL_CLIENT_WAIT_MS, &events,
-                        NULL);
+    QUIETLY(kmr_ctl_client_call(KMR_ARGV("events", vm), KMR_CTL_CLIENT_WAIT_MS,
+                                &events));
     json_array_foreach(events, i, event) {
         if (kmr_ctl_json_is(event, "reason_code", "standby-stopped")) {
             cause = NULL;
@@ -293,11 +285,10 @@ static int explain(const char *vm, const char *fallback, char **ret_error)
             cause = kmr_ctl_json_str(event, "reason");
         }
     }
-    return kmr_ctl_error_set(ret_error, -EIO, "%s", cause ? cause : fallback);
+    return kmr_ctl_fail(-EIO, "%s", cause ? cause : fallback);
 }
 
-static int replace(struct kmr_ctl_operation *op, enum kmr_ctl_role role,
-                   char **ret_error)
+static kmr_err replace(struct kmr_ctl_operation *op, enum kmr_ctl_role role)
 {
     const struct target *target = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
@@ -305,24 +296,22 @@ static int replace(struct kmr_ctl_operation *op, enum kmr_ctl_role role,
         json_pack("{s:s, s:s}", "vm", vm->name, "release", target->version);
     json_auto_t *results = NULL;
     /* The last synchronization may have found a mismatch. */
-    int err = check_handover(vm, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(check_handover(vm));
     /* After an error here, the next QEMU simply has the old emulator. */
-    kmr_ctl_nodes_run("select-emulator", request, &results, NULL);
+    QUIETLY(kmr_ctl_nodes_run("select-emulator", request, &results));
     printf("Replacing the %s of %s by QEMU %s\n",
            kmr_ctl_pair_status_role_text(role), vm->name, target->version);
-    err = kmr_ctl_move_replace(vm, role, "", ret_error);
+    err = kmr_ctl_move_replace(vm, role, "");
     op->halt = err && (!vm->is_protected || err == -ENETDOWN);
     return err;
 }
 
-static int replace_standby(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err replace_standby(struct kmr_ctl_operation *op)
 {
     g_autofree char *error = NULL;
-    int err = replace(op, KMR_CTL_STANDBY, &error);
+    int err = CATCH(&error, replace(op, KMR_CTL_STANDBY));
 
     if (!err && runs_target(op, KMR_CTL_STANDBY)) {
         return 0;
@@ -331,29 +320,28 @@ static int replace_standby(struct kmr_ctl_operation *op, char **ret_error)
         printf("%s is protected with the old emulator\n", op->vm.name);
     }
     if (err && op->vm.is_protected) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error);
+        return kmr_ctl_fail(err, "%s", error);
     }
     return explain(op->vm.name,
                    err ? error
-                       : "its new standby has the old emulator; try again",
-                   ret_error);
+                       : "its new standby has the old emulator; try again");
 }
 
-static int replace_primary(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err replace_primary(struct kmr_ctl_operation *op)
 {
-    int err = replace(op, KMR_CTL_PRIMARY, ret_error);
+    int err = replace(op, KMR_CTL_PRIMARY);
 
     if (!err && (!runs_target(op, KMR_CTL_PRIMARY) ||
                  !runs_target(op, KMR_CTL_STANDBY))) {
-        return kmr_ctl_error_set(
-            ret_error, -EAGAIN,
+        return kmr_ctl_fail(
+            -EAGAIN,
             "it is protected, but still uses an old emulator; run the upgrade "
             "again");
     }
     return err;
 }
 
-static int upgrade(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err upgrade(struct kmr_ctl_operation *op)
 {
     const struct target *target = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
@@ -363,16 +351,13 @@ static int upgrade(struct kmr_ctl_operation *op, char **ret_error)
         return 0;
     }
     /* The pair is checked again, because its standby may be a new one. */
-    if ((err = kmr_ctl_protection_wait_replaced(vm, 0, ret_error)) ||
-        (err = check_pair(op, ret_error)) ||
+    if ((err = kmr_ctl_protection_wait_replaced(vm, 0)) ||
+        (err = check_pair(op)) ||
         (*vm->pair->spare.node && !runs_target(op, KMR_CTL_SPARE) &&
-         (err = replace(op, KMR_CTL_SPARE, ret_error))) ||
-        (!runs_target(op, KMR_CTL_STANDBY) &&
-         (err = replace_standby(op, ret_error))) ||
-        (!runs_target(op, KMR_CTL_PRIMARY) &&
-         (err = replace_primary(op, ret_error)))) {
-        return kmr_ctl_error_prefix(ret_error, err,
-                                    "%s is not upgraded: ", vm->name);
+         (err = replace(op, KMR_CTL_SPARE))) ||
+        (!runs_target(op, KMR_CTL_STANDBY) && (err = replace_standby(op))) ||
+        (!runs_target(op, KMR_CTL_PRIMARY) && (err = replace_primary(op)))) {
+        return kmr_ctl_error_prefix(err, "%s is not upgraded: ", vm->name);
     }
     printf("%s is up to date and protected: QEMU %s on %s and %s\n", vm->name,
            target->version, vm->primary, vm->standby);

@@ -54,9 +54,10 @@ static json_t *probe_emulator(const char *path)
 
     kmr_emulator_probe(path, on_probed, &probe);
     if (!probe.error) {
-        kmr_ctl_program_virsh(KMR_ARGV("domcapabilities", "--emulatorbin", path,
-                                       "--virttype", "qemu"),
-                              NULL, LIBVIRT_TIMEOUT_MS, NULL, &probe.error);
+        CATCH(&probe.error,
+              kmr_ctl_program_virsh(KMR_ARGV("domcapabilities", "--emulatorbin",
+                                             path, "--virttype", "qemu"),
+                                    NULL, LIBVIRT_TIMEOUT_MS, NULL));
     }
     if (probe.error) {
         g_autofree char *error = g_utf8_make_valid(probe.error, -1);
@@ -163,7 +164,7 @@ static int emulator_users_main(const struct kmr_ctl_args *args)
     if (!digest) {
         return kmr_ctl_error_exit_status("cannot read the emulator");
     }
-    kmr_ctl_nodes_run("probe-emulator", request, &results, &error);
+    CATCH(&error, kmr_ctl_nodes_run("probe-emulator", request, &results));
     json_object_foreach(results, node, result) {
         if (kmr_ctl_json_bool(result, "running")) {
             puts(node);

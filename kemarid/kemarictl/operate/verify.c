@@ -27,8 +27,7 @@
  * Sends `action` to the primary, and waits until its counter of requests shows
  * that it has accepted or rejected the action.
  */
-static int request(struct kmr_ctl_operation *op, const char *action,
-                   char **ret_error)
+static kmr_err request(struct kmr_ctl_operation *op, const char *action)
 {
     const char *mib_s = kmr_ctl_command_value(op->args, "--bandwidth");
     struct kmr_ctl_wait wait = { .timeout_ms = PRIMARY_TIMEOUT_MS };
@@ -37,48 +36,47 @@ static int request(struct kmr_ctl_operation *op, const char *action,
     /* Rate 0 selects the configured limit. */
     int err = kmr_ctl_client_call(KMR_ARGV("verify", vm->name, action,
                                            vm->instance, mib_s ? mib_s : "0"),
-                                  KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error);
+                                  KMR_CTL_CLIENT_WAIT_MS, NULL);
 
     while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
+           !(err = kmr_ctl_vm_refresh(vm))) {
         const char *error = vm->pair->verify.error;
 
         if (vm->pair->verify.requests != before) {
-            return *error ? kmr_ctl_error_set(ret_error, -EIO, "%s: %s",
-                                              vm->name, error)
-                          : 0;
+            return *error ? kmr_ctl_fail(-EIO, "%s: %s", vm->name, error) : 0;
         }
     }
-    return err ? err
-               : kmr_ctl_error_set(
-                     ret_error, -ETIMEDOUT,
-                     "%s: the primary does not respond; see kemarictl status "
-                     "%s",
-                     vm->name, vm->name);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(
+        -ETIMEDOUT,
+        "%s: the primary does not respond; see kemarictl status "
+        "%s",
+        vm->name, vm->name);
 }
 
 /* Starts a job, and prints its progress. Fails if a mismatch remains. */
-static int run_job(struct kmr_ctl_operation *op, const char *action,
-                   char **ret_error)
+static kmr_err run_job(struct kmr_ctl_operation *op, const char *action)
 {
     struct kmr_ctl_wait wait = { 0 };
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = request(op, action, ret_error);
+    int err = request(op, action);
     const char *mismatch;
 
     while (!err && g_str_equal(vm->pair->verify.state, "running") &&
            kmr_ctl_wait_next(&wait)) {
         kmr_ctl_progress_bytes(vm->name, (uint64_t)vm->pair->verify.done,
                                (uint64_t)vm->pair->verify.total);
-        err = kmr_ctl_vm_refresh(vm, ret_error);
+        err = kmr_ctl_vm_refresh(vm);
     }
     if (err) {
         return err;
     }
     mismatch = vm->pair->verify.mismatch;
     if (!g_str_equal(vm->pair->verify.state, "done")) {
-        return kmr_ctl_error_set(
-            ret_error, -EINTR,
+        return kmr_ctl_fail(
+            -EINTR,
             "%s: the verification was canceled or interrupted; see "
             "kemarictl events %s%s%s",
             vm->name, vm->name, *mismatch ? "\n" : "", mismatch);
@@ -87,14 +85,11 @@ static int run_job(struct kmr_ctl_operation *op, const char *action,
         printf("%s: %lld KiB were skipped, because they were being written\n",
                vm->name, vm->pair->verify.skipped >> 10);
     }
-    return *mismatch ? kmr_ctl_error_set(ret_error, -EIO, "%s: %s", vm->name,
-                                         mismatch)
-                     : 0;
+    return *mismatch ? kmr_ctl_fail(-EIO, "%s: %s", vm->name, mismatch) : 0;
 }
 
 /* Overwrites the mismatched blocks with those of `node`. */
-static int repair(struct kmr_ctl_operation *op, const char *node,
-                  char **ret_error)
+static kmr_err repair(struct kmr_ctl_operation *op, const char *node)
 {
     struct kmr_ctl_vm *vm = &op->vm;
     int err = 0;
@@ -106,15 +101,14 @@ static int repair(struct kmr_ctl_operation *op, const char *node,
     /* A repair copies only from the primary. */
     if (strcmp(vm->primary, node) != 0) {
         printf("%s: handing over to %s\n", vm->name, node);
-        err = kmr_ctl_vm_move(vm, "handover", ret_error);
+        err = kmr_ctl_vm_move(vm, "handover");
     }
     if (!err && strcmp(vm->primary, node) != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EAGAIN,
-            "%s has not moved to %s; see kemarictl events %s", vm->name, node,
-            vm->name);
+        return kmr_ctl_fail(-EAGAIN,
+                            "%s has not moved to %s; see kemarictl events %s",
+                            vm->name, node, vm->name);
     }
-    if (!err && !(err = run_job(op, "repair", ret_error))) {
+    if (!err && !(err = run_job(op, "repair"))) {
         printf(vm->is_protected
                    ? "%s: both replicas have the blocks of %s\n"
                    : "%s: the other replica will get the blocks of "
@@ -124,7 +118,7 @@ static int repair(struct kmr_ctl_operation *op, const char *node,
     return err;
 }
 
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_args *args = op->args;
     const char *keep = kmr_ctl_command_value(args, "--keep");
@@ -132,37 +126,36 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
     bool all = kmr_ctl_command_flag(args, "--all");
 
     if (kmr_ctl_command_flag(args, "--here") && !all) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "--here requires --all");
+        return kmr_ctl_fail(-EINVAL, "--here requires --all");
     }
     if (keep && (all || !*keep || kmr_ctl_command_flag(args, "--cancel"))) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "--keep=NODE requires a VM, and cannot be combined with --cancel");
     }
     if (mib_s && !g_ascii_string_to_unsigned(mib_s, 10, 1, KMR_VERIFY_MAX_MIB_S,
                                              NULL, NULL)) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "--bandwidth must be between 1 and 100000 MiB/s");
+        return kmr_ctl_fail(-EINVAL,
+                            "--bandwidth must be between 1 and 100000 MiB/s");
     }
     op->locking = keep ? KMR_CTL_LOCK_VM : KMR_CTL_LOCK_NONE;
     return 0;
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check(struct kmr_ctl_operation *op)
 {
     const char *keep = kmr_ctl_command_value(op->args, "--keep");
     const struct kmr_ctl_vm *vm = &op->vm;
 
     if (!vm->replicated) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "%s has shared disks: there are no replicas to compare", vm->name);
+        return kmr_ctl_fail(
+            -EINVAL, "%s has shared disks: there are no replicas to compare",
+            vm->name);
     }
     if (!keep && !vm->is_protected &&
         !kmr_ctl_command_flag(op->args, "--cancel")) {
-        return kmr_ctl_error_set(
-            ret_error, -EAGAIN,
+        return kmr_ctl_fail(
+            -EAGAIN,
             "%s is %s, but only a protected VM can be verified; run "
             "kemarictl protect %s",
             vm->name, kmr_ctl_pair_status_state(vm->pair), vm->name);
@@ -172,8 +165,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     if (strcmp(keep, vm->primary) != 0 &&
         (!vm->is_protected || strcmp(keep, vm->standby) != 0)) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
+        return kmr_ctl_fail(
+            -ESTALE,
             "%s has no replica of %s with the guest's latest writes. "
             "Wait until it is the standby, or see VERIFICATION in "
             "kemarictl(8).",
@@ -187,21 +180,21 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
                             vm->pair->verify.mismatch_bytes >> 10, keep);
     return strcmp(keep, vm->primary) == 0
                ? 0
-               : kmr_ctl_consequences_check_handover(vm->name, ret_error);
+               : kmr_ctl_consequences_check_handover(vm->name);
 }
 
-static int verify(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err verify(struct kmr_ctl_operation *op)
 {
     const char *keep = kmr_ctl_command_value(op->args, "--keep");
     int err;
 
     if (kmr_ctl_command_flag(op->args, "--cancel")) {
-        return request(op, "cancel", ret_error);
+        return request(op, "cancel");
     }
     if (keep) {
-        return repair(op, keep, ret_error);
+        return repair(op, keep);
     }
-    if (!(err = run_job(op, "compare", ret_error))) {
+    if (!(err = run_job(op, "compare"))) {
         printf("%s: the replicas are equal\n", op->vm.name);
     }
     return err;

@@ -10,6 +10,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "kemarictl/util/error.h"
+
 #define KMR_CTL_CONFIG_FILE KMR_SYSCONFDIR "/kemari/kemari.conf"
 #define KMR_CTL_RUN_DIR "/run/kemari"
 #define KMR_CTL_ARGS_MAX 64 /* arguments in a request to kemarid */
@@ -80,7 +82,7 @@ struct kmr_ctl_operation;
 struct kmr_ctl_vm;
 
 /* A phase of an operation follows the convention of error.h. */
-typedef int kmr_ctl_phase(struct kmr_ctl_operation *op, char **ret_error);
+typedef kmr_err kmr_ctl_phase(struct kmr_ctl_operation *op);
 
 struct kmr_ctl_command {
     const char *name;  /* one word, or two as in "site sync" */

@@ -9,39 +9,63 @@
 #include "common/safepath.h"
 #include "kemarictl/util/command.h"
 
-int kmr_ctl_error_set(char **ret_error, int err, const char *format, ...)
+static thread_local char *last;
+static thread_local GSList *outer; /* what each open CATCH() has put aside */
+
+kmr_err kmr_ctl_fail(int err, const char *format, ...)
 {
+    g_autofree char *old = last;
     va_list args;
 
-    if (ret_error) {
-        va_start(args, format);
-        *ret_error = g_strdup_vprintf(format, args);
-        va_end(args);
-    }
+    va_start(args, format);
+    last = g_strdup_vprintf(format, args);
+    va_end(args);
     return err;
 }
 
-int kmr_ctl_error_prefix(char **error, int err, const char *format, ...)
+kmr_err kmr_ctl_error_prefix(int err, const char *format, ...)
 {
-    g_autofree char *prefix = NULL, *cause = NULL;
+    g_autofree char *prefix = NULL;
     va_list args;
 
-    if (err && error) {
-        va_start(args, format);
-        prefix = g_strdup_vprintf(format, args);
-        va_end(args);
-        cause = *error;
-        *error = g_strconcat(prefix, cause, NULL);
+    if (!err) {
+        return 0;
     }
-    return err;
+    va_start(args, format);
+    prefix = g_strdup_vprintf(format, args);
+    va_end(args);
+    return kmr_ctl_fail(err, "%s%s", prefix, kmr_ctl_last_error());
 }
 
-int kmr_ctl_error_file(const char *verb, const char *path, int err,
-                       char **ret_error)
+kmr_err kmr_ctl_error_file(const char *verb, const char *path, int err)
 {
-    return kmr_ctl_error_set(ret_error, err, "cannot %s %s: %s", verb, path,
-                             err == -ELOOP ? KMR_SAFEPATH_REFUSED
-                                           : strerror(-err));
+    return kmr_ctl_fail(err, "cannot %s %s: %s", verb, path,
+                        err == -ELOOP ? KMR_SAFEPATH_REFUSED : strerror(-err));
+}
+
+const char *kmr_ctl_last_error(void)
+{
+    return last ? last : "";
+}
+
+void kmr_ctl_error_enter(void)
+{
+    outer = g_slist_prepend(outer, g_steal_pointer(&last));
+}
+
+void kmr_ctl_error_leave(char **ret_message, bool failed)
+{
+    if (failed && ret_message && last) {
+        *ret_message = g_steal_pointer(&last);
+    }
+    g_free(last);
+    last = outer->data;
+    outer = g_slist_delete_link(outer, outer);
+}
+
+int kmr_ctl_error_report(int err)
+{
+    return kmr_ctl_error_exit_status(err ? kmr_ctl_last_error() : NULL);
 }
 
 int kmr_ctl_error_exit_status(const char *error)

@@ -11,8 +11,8 @@
 #define RESERVE_MAX_BYTES (1u << 30)
 #define RESERVE_PERCENT 5
 
-int kmr_ctl_free_space_check(const char *path, const char *name, uint64_t bytes,
-                             char **ret_error)
+kmr_err kmr_ctl_free_space_check(const char *path, const char *name,
+                                 uint64_t bytes)
 {
     uint64_t needed, available;
     struct statvfs fs;
@@ -27,10 +27,10 @@ int kmr_ctl_free_space_check(const char *path, const char *name, uint64_t bytes,
         bytes + MIN((uint64_t)fs.f_blocks * fs.f_frsize / 100 * RESERVE_PERCENT,
                     RESERVE_MAX_BYTES);
     if (needed > available) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOSPC,
-            "not enough space for %s: free at least %" PRIu64 " MiB", name,
-            ((needed - available) >> 20) + 1);
+        return kmr_ctl_fail(-ENOSPC,
+                            "not enough space for %s: free at least %" PRIu64
+                            " MiB",
+                            name, ((needed - available) >> 20) + 1);
     }
     return 0;
 }

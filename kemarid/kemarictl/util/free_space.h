@@ -9,12 +9,14 @@
 
 #include <stdint.h>
 
+#include "kemarictl/util/error.h"
+
 /*
  * Returns 0 if `bytes` more may be written to the file system of `path`, or if
  * `path` is neither a file nor a directory. Otherwise returns -ENOSPC, and a
  * message to g_free() that calls the path `name`. This may block.
  */
-int kmr_ctl_free_space_check(const char *path, const char *name, uint64_t bytes,
-                             char **ret_error);
+kmr_err kmr_ctl_free_space_check(const char *path, const char *name,
+                                 uint64_t bytes);
 
 #endif

@@ -26,7 +26,7 @@
 
 struct run {
     const char *name;
-    char **ret_out, **ret_error;
+    char **ret_out;
     int result;
 };
 
@@ -49,41 +49,34 @@ static GStrv join(const char *const *first, const char *const *second)
     return g_strv_builder_end(builder);
 }
 
-static int require_program(const char *name, char **ret_error)
+static kmr_err require_program(const char *name)
 {
     g_autofree char *path = g_find_program_in_path(name);
 
-    return path
-               ? 0
-               : kmr_ctl_error_set(ret_error, -ENOENT,
-                                   "%s is not installed, or not in PATH", name);
+    return path ? 0
+                : kmr_ctl_fail(-ENOENT, "%s is not installed, or not in PATH",
+                               name);
 }
 
-static int evaluate(const char *name, const struct kmr_child_result *result,
-                    char **ret_error)
+static kmr_err evaluate(const char *name, const struct kmr_child_result *result)
 {
     if (result->end == KMR_CHILD_TIMEOUT) {
-        return kmr_ctl_error_set(ret_error, -ETIMEDOUT,
-                                 "%s did not finish in %u s", name,
-                                 (result->took_ms + 500) / 1000);
+        return kmr_ctl_fail(-ETIMEDOUT, "%s did not finish in %u s", name,
+                            (result->took_ms + 500) / 1000);
     }
     if (result->end == KMR_CHILD_SIGNALED) {
-        return kmr_ctl_error_set(ret_error, -EINTR,
-                                 "%s was killed by signal %d", name,
-                                 result->code);
+        return kmr_ctl_fail(-EINTR, "%s was killed by signal %d", name,
+                            result->code);
     }
     if (result->code != 0 && result->err[0]) {
-        return kmr_ctl_error_set(ret_error, result->code, "%s: %s", name,
-                                 result->err);
+        return kmr_ctl_fail(result->code, "%s: %s", name, result->err);
     }
     if (result->code != 0) {
-        return kmr_ctl_error_set(ret_error, result->code,
-                                 "%s exited with status %d", name,
-                                 result->code);
+        return kmr_ctl_fail(result->code, "%s exited with status %d", name,
+                            result->code);
     }
     if (result->truncated) {
-        return kmr_ctl_error_set(ret_error, -E2BIG,
-                                 "the output of %s is too long", name);
+        return kmr_ctl_fail(-E2BIG, "the output of %s is too long", name);
     }
     return 0;
 }
@@ -92,43 +85,38 @@ static void on_done(const struct kmr_child_result *result, void *user)
 {
     struct run *run = user;
 
-    run->result = evaluate(run->name, result, run->ret_error);
+    run->result = evaluate(run->name, result);
     if (run->result == 0 && run->ret_out) {
         *run->ret_out = g_strdup(result->out);
     }
 }
 
-int kmr_ctl_program_run(const char *const *argv, const char *input,
-                        uint32_t timeout_ms, char **ret_out, char **ret_error)
+kmr_err kmr_ctl_program_run(const char *const *argv, const char *input,
+                            uint32_t timeout_ms, char **ret_out)
 {
     g_auto(GStrv) words = join(DIE_WITH_PARENT, argv);
     struct kmr_child_spec spec = { .argv = (const char *const *)words,
                                    .input = input,
                                    .timeout_ms = timeout_ms,
                                    .out_max = OUTPUT_MAX };
-    struct run run = { .name = argv[0],
-                       .ret_out = ret_out,
-                       .ret_error = ret_error };
-    int err = require_program(argv[0], ret_error);
+    struct run run = { .name = argv[0], .ret_out = ret_out };
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(require_program(argv[0]));
     err = kmr_child_run(&spec, on_done, &run);
-    return err ? kmr_ctl_error_set(ret_error, err, "cannot run %s: %s", argv[0],
-                                   strerror(-err))
+    return err ? kmr_ctl_fail(err, "cannot run %s: %s", argv[0], strerror(-err))
                : run.result;
 }
 
-static int run_virsh(const char *const *args, const char *input,
-                     uint32_t timeout_ms, char **ret_out, char **ret_error)
+static kmr_err run_virsh(const char *const *args, const char *input,
+                         uint32_t timeout_ms, char **ret_out)
 {
     g_auto(GStrv) argv = join(KMR_ARGV("virsh", "--quiet", "--connect",
                                        kmr_ctl_program_libvirt_uri()),
                               args);
 
     return kmr_ctl_program_run((const char *const *)argv, input, timeout_ms,
-                               ret_out, ret_error);
+                               ret_out);
 }
 
 bool kmr_ctl_program_virsh_mistakes(const char *name)
@@ -144,21 +132,17 @@ static bool needs_uuid(const char *vm)
     return kmr_vm_id_is_derived(vm) || kmr_ctl_program_virsh_mistakes(vm);
 }
 
-int kmr_ctl_program_virsh_domain(const char *vm, char **ret_word,
-                                 char **ret_error)
+kmr_err kmr_ctl_program_virsh_domain(const char *vm, char **ret_word)
 {
     g_autofree char *out = NULL, *name = NULL;
     g_auto(GStrv) lines = NULL;
-    int err;
 
     if (!needs_uuid(vm)) {
         *ret_word = g_strdup(vm);
         return 0;
     }
-    if ((err = run_virsh(KMR_ARGV("list", "--all", "--uuid", "--name"), NULL,
-                         LIST_TIMEOUT_MS, &out, ret_error))) {
-        return err;
-    }
+    TRY(run_virsh(KMR_ARGV("list", "--all", "--uuid", "--name"), NULL,
+                  LIST_TIMEOUT_MS, &out));
     lines = g_strsplit(out, "\n", -1);
     for (char **line = lines; *line; line++) {
         const char *space = strchr(*line, ' ');
@@ -169,8 +153,7 @@ int kmr_ctl_program_virsh_domain(const char *vm, char **ret_word,
         }
     }
     name = kmr_vm_id_name(vm);
-    return kmr_ctl_error_set(ret_error, EXIT_FAILURE,
-                             "libvirt has no domain %s", name);
+    return kmr_ctl_fail(EXIT_FAILURE, "libvirt has no domain %s", name);
 }
 
 /* Returns the operand that would be the domain, or NULL. */
@@ -188,34 +171,28 @@ static char **find_domain(char **args)
     return *arg ? arg : NULL;
 }
 
-int kmr_ctl_program_virsh(const char *const *args, const char *input,
-                          uint32_t timeout_ms, char **ret_out, char **ret_error)
+kmr_err kmr_ctl_program_virsh(const char *const *args, const char *input,
+                              uint32_t timeout_ms, char **ret_out)
 {
     g_auto(GStrv) words = join(args, KMR_ARGV(NULL));
     char **domain = find_domain(words);
 
     if (domain && kmr_text_is_name(*domain)) {
         char *word = NULL;
-        int err = kmr_ctl_program_virsh_domain(*domain, &word, ret_error);
 
-        if (err) {
-            return err;
-        }
+        TRY(kmr_ctl_program_virsh_domain(*domain, &word));
         g_free(*domain);
         *domain = word;
     }
-    return run_virsh((const char *const *)words, input, timeout_ms, ret_out,
-                     ret_error);
+    return run_virsh((const char *const *)words, input, timeout_ms, ret_out);
 }
 
-int kmr_ctl_program_virsh_lists(const char *const *args, const char *name,
-                                char **ret_error)
+kmr_err kmr_ctl_program_virsh_lists(const char *const *args, const char *name)
 {
     g_autofree char *out = NULL;
     g_auto(GStrv) lines = NULL;
 
-    if (kmr_ctl_program_virsh(args, NULL, LIST_TIMEOUT_MS, &out, ret_error) !=
-        0) {
+    if (kmr_ctl_program_virsh(args, NULL, LIST_TIMEOUT_MS, &out) != 0) {
         return -EIO;
     }
     lines = g_strsplit(out, "\n", -1);
@@ -231,7 +208,8 @@ static void on_job_done(const struct kmr_child_result *result, void *user)
 {
     struct kmr_ctl_program_job *job = user;
 
-    job->out = evaluate("", result, NULL) == 0 ? g_strdup(result->out) : NULL;
+    job->out =
+        QUIETLY(evaluate("", result)) == 0 ? g_strdup(result->out) : NULL;
     job->done = true;
     if (job->awaited) {
         kmr_loop_stop();
@@ -266,12 +244,12 @@ char *kmr_ctl_program_finish(struct kmr_ctl_program_job *job)
     return out;
 }
 
-int kmr_ctl_program_foreground(const char *const *argv, char **ret_error)
+kmr_err kmr_ctl_program_foreground(const char *const *argv)
 {
     g_auto(GStrv) words = join(DIE_WITH_PARENT, argv);
     g_autoptr(GError) error = NULL;
     struct kmr_child_result result = { .err = "" };
-    int status, err = require_program(argv[0], ret_error);
+    int status, err = require_program(argv[0]);
 
     if (err) {
         return err;
@@ -280,12 +258,11 @@ int kmr_ctl_program_foreground(const char *const *argv, char **ret_error)
     if (!g_spawn_sync(NULL, words, NULL,
                       G_SPAWN_SEARCH_PATH | G_SPAWN_CHILD_INHERITS_STDIN, NULL,
                       NULL, NULL, NULL, &status, &error)) {
-        return kmr_ctl_error_set(ret_error, -EIO, "cannot run %s: %s", argv[0],
-                                 error->message);
+        return kmr_ctl_fail(-EIO, "cannot run %s: %s", argv[0], error->message);
     }
     result.end = WIFEXITED(status) ? KMR_CHILD_EXITED : KMR_CHILD_SIGNALED;
     result.code = WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status);
-    return evaluate(argv[0], &result, ret_error);
+    return evaluate(argv[0], &result);
 }
 
 const char *kmr_ctl_program_libvirt_uri(void)

@@ -15,20 +15,19 @@
 
 #define TEXT_MAX_BYTES (1 << 20)
 
-static int fail(const char *verb, const char *path, const char *name,
-                char **ret_error)
+static kmr_err fail(const char *verb, const char *path, const char *name)
 {
     int err = -errno;
     g_autofree char *file = g_build_filename(path, name, NULL);
 
-    return kmr_ctl_error_file(verb, file, err, ret_error);
+    return kmr_ctl_error_file(verb, file, err);
 }
 
 /*
  * The group's bits also reveal an ACL. In a sticky directory, other users
  * cannot replace root's entries, which suffices `above` the one in use.
  */
-static int require_root(int fd, bool above, char **ret_error)
+static kmr_err require_root(int fd, bool above)
 {
     g_autofree char *path = NULL;
     struct stat status;
@@ -40,9 +39,9 @@ static int require_root(int fd, bool above, char **ret_error)
         return 0;
     }
     path = g_file_read_link(KMR_CTL_FD_PATH(fd), NULL);
-    return err ? kmr_ctl_error_file("check", path, err, ret_error)
-               : kmr_ctl_error_set(
-                     ret_error, -EPERM,
+    return err ? kmr_ctl_error_file("check", path, err)
+               : kmr_ctl_fail(
+                     -EPERM,
                      "users other than root can write to %s; use another "
                      "directory or, if you trust its content, run: chown root "
                      "%s && chmod go-w %s",
@@ -50,32 +49,32 @@ static int require_root(int fd, bool above, char **ret_error)
 }
 
 /* Checks the directory `fd` and each one above it. */
-static int require_root_upward(int fd, bool above, char **ret_error)
+static kmr_err require_root_upward(int fd, bool above)
 {
     g_autofree char *path = g_file_read_link(KMR_CTL_FD_PATH(fd), NULL);
     KMR_CTL_FD_AUTO int parent = -1;
-    int err = require_root(fd, above, ret_error);
+    int err = require_root(fd, above);
 
     if (err || g_strcmp0(path, "/") == 0) {
         return err;
     }
     parent = openat(fd, "..", O_PATH | O_CLOEXEC);
-    return parent < 0 ? fail("open", path, "..", ret_error)
-                      : require_root_upward(parent, true, ret_error);
+    return parent < 0 ? fail("open", path, "..")
+                      : require_root_upward(parent, true);
 }
 
-static int open_directory(const char *path, bool above, char **ret_error)
+static kmr_err open_directory(const char *path, bool above)
 {
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_RDONLY | O_DIRECTORY);
-    int err = fd < 0 ? kmr_ctl_error_file("open", path, fd, ret_error)
-                     : require_root_upward(fd, above, ret_error);
+    int err = fd < 0 ? kmr_ctl_error_file("open", path, fd)
+                     : require_root_upward(fd, above);
 
     return err ? err : kmr_ctl_fd_steal(&fd);
 }
 
-int kmr_ctl_root_dir_check(const char *path, char **ret_path, char **ret_error)
+kmr_err kmr_ctl_root_dir_check(const char *path, char **ret_path)
 {
-    KMR_CTL_FD_AUTO int dir = open_directory(path, false, ret_error);
+    KMR_CTL_FD_AUTO int dir = open_directory(path, false);
 
     if (dir >= 0 && ret_path) {
         *ret_path = g_file_read_link(KMR_CTL_FD_PATH(dir), NULL);
@@ -83,19 +82,19 @@ int kmr_ctl_root_dir_check(const char *path, char **ret_path, char **ret_error)
     return MIN(dir, 0);
 }
 
-int kmr_ctl_root_dir_make(const char *path, char **ret_error)
+kmr_err kmr_ctl_root_dir_make(const char *path)
 {
     g_autofree char *above = g_path_get_dirname(path);
     g_autofree char *name = g_path_get_basename(path);
-    KMR_CTL_FD_AUTO int dir = open_directory(above, true, ret_error);
+    KMR_CTL_FD_AUTO int dir = open_directory(above, true);
 
     if (dir < 0) {
         return dir;
     }
     if (mkdirat(dir, name, 0700) == 0 ? fsync(dir) != 0 : errno != EEXIST) {
-        return fail("create", path, NULL, ret_error);
+        return fail("create", path, NULL);
     }
-    return kmr_ctl_root_dir_check(path, NULL, ret_error);
+    return kmr_ctl_root_dir_check(path, NULL);
 }
 
 static int compare_names(const void *a, const void *b)
@@ -105,7 +104,7 @@ static int compare_names(const void *a, const void *b)
 
 GStrv kmr_ctl_root_dir_list(const char *path)
 {
-    KMR_CTL_FD_AUTO int dir = open_directory(path, false, NULL);
+    KMR_CTL_FD_AUTO int dir = QUIETLY(open_directory(path, false));
     g_auto(GStrv) names = kmr_file_list("%s", KMR_CTL_FD_PATH(dir));
     g_autoptr(GStrvBuilder) list = g_strv_builder_new();
     char byte;
@@ -119,31 +118,27 @@ GStrv kmr_ctl_root_dir_list(const char *path)
     return g_strv_builder_end(list);
 }
 
-int kmr_ctl_root_dir_open(const char *path, const char *name, char **ret_error)
+kmr_err kmr_ctl_root_dir_open(const char *path, const char *name)
 {
-    KMR_CTL_FD_AUTO int dir = open_directory(path, false, ret_error);
+    KMR_CTL_FD_AUTO int dir = open_directory(path, false);
     KMR_CTL_FD_AUTO int fd = -1;
     struct stat status;
-    int err;
 
     if (dir < 0) {
         return dir;
     }
     if (fstatat(dir, name, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
         !S_ISREG(status.st_mode)) {
-        return kmr_ctl_error_set(ret_error, -EPERM,
-                                 "%s/%s is not a regular file", path, name);
+        return kmr_ctl_fail(-EPERM, "%s/%s is not a regular file", path, name);
     }
     fd = openat(dir, name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
-    err = fd < 0 ? fail("open", path, name, ret_error)
-                 : require_root(fd, false, ret_error);
-    return err ? err : kmr_ctl_fd_steal(&fd);
+    TRY(fd < 0 ? fail("open", path, name) : require_root(fd, false));
+    return kmr_ctl_fd_steal(&fd);
 }
 
-int kmr_ctl_root_dir_create(const char *path, const char *name,
-                            char **ret_error)
+kmr_err kmr_ctl_root_dir_create(const char *path, const char *name)
 {
-    KMR_CTL_FD_AUTO int dir = open_directory(path, false, ret_error);
+    KMR_CTL_FD_AUTO int dir = open_directory(path, false);
     int fd;
 
     if (dir < 0) {
@@ -151,49 +146,48 @@ int kmr_ctl_root_dir_create(const char *path, const char *name,
     }
     unlinkat(dir, name, 0);
     fd = openat(dir, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    return fd < 0 ? fail("create", path, name, ret_error) : fd;
+    return fd < 0 ? fail("create", path, name) : fd;
 }
 
-char *kmr_ctl_root_dir_read(const char *path, const char *name,
-                            char **ret_error)
+char *kmr_ctl_root_dir_read(const char *path, const char *name)
 {
-    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(path, name, ret_error);
+    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(path, name);
     g_autofree char *text = g_malloc(TEXT_MAX_BYTES);
     ssize_t bytes = fd < 0 ? 0 : read(fd, text, TEXT_MAX_BYTES);
 
     if (bytes < 0) {
-        fail("read", path, name, ret_error);
+        (void)fail("read", path, name);
     }
     return fd < 0 || bytes < 0 ? NULL : g_strndup(text, (size_t)bytes);
 }
 
-int kmr_ctl_root_dir_write(const char *path, const char *name, const char *text,
-                           char **ret_error)
+kmr_err kmr_ctl_root_dir_write(const char *path, const char *name,
+                               const char *text)
 {
     g_autofree char *draft = g_strdup_printf(".%s.new", name);
-    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, draft, ret_error);
+    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, draft);
 
     if (fd >= 0 && (dprintf(fd, "%s", text) < 0 || fsync(fd) != 0)) {
-        return fail("write", path, name, ret_error);
+        return fail("write", path, name);
     }
-    return fd < 0 ? fd : kmr_ctl_root_dir_rename(path, draft, name, ret_error);
+    return fd < 0 ? fd : kmr_ctl_root_dir_rename(path, draft, name);
 }
 
-int kmr_ctl_root_dir_rename(const char *path, const char *name,
-                            const char *new_name, char **ret_error)
+kmr_err kmr_ctl_root_dir_rename(const char *path, const char *name,
+                                const char *new_name)
 {
-    KMR_CTL_FD_AUTO int dir = open_directory(path, false, ret_error);
+    KMR_CTL_FD_AUTO int dir = open_directory(path, false);
 
     if (dir >= 0 &&
         (renameat(dir, name, dir, new_name) != 0 || fsync(dir) != 0)) {
-        return fail("rename", path, name, ret_error);
+        return fail("rename", path, name);
     }
     return MIN(dir, 0);
 }
 
 void kmr_ctl_root_dir_remove(const char *path, const char *name)
 {
-    KMR_CTL_FD_AUTO int dir = open_directory(path, false, NULL);
+    KMR_CTL_FD_AUTO int dir = QUIETLY(open_directory(path, false));
     KMR_CTL_FD_AUTO int inner = -1;
     g_autoptr(GDir) files = NULL;
     const char *file;

@@ -158,10 +158,10 @@ static bool meet(struct kmr_ctl_tls_channel *channel, GStrv hosts,
     return met;
 }
 
-int kmr_ctl_tls_channel_open(bool server, const char *addresses, unsigned port,
-                             const char *key, unsigned meet_ms,
-                             struct kmr_ctl_tls_channel **ret_channel,
-                             char **ret_error)
+kmr_err kmr_ctl_tls_channel_open(bool server, const char *addresses,
+                                 unsigned port, const char *key,
+                                 unsigned meet_ms,
+                                 struct kmr_ctl_tls_channel **ret_channel)
 {
     struct kmr_ctl_tls_channel *channel = g_new0(struct kmr_ctl_tls_channel, 1);
     g_auto(GStrv) hosts = kmr_links_split(addresses);
@@ -170,17 +170,17 @@ int kmr_ctl_tls_channel_open(bool server, const char *addresses, unsigned port,
     channel->fd = -1;
     if (!load_key(channel, key) || !meet(channel, hosts, port, meet_ms)) {
         kmr_ctl_tls_channel_free(channel);
-        return kmr_ctl_error_set(ret_error, -ETIMEDOUT,
-                                 "no TLS connection on port %u of %s; check "
-                                 "the replication link and its firewall",
-                                 port, addresses);
+        return kmr_ctl_fail(-ETIMEDOUT,
+                            "no TLS connection on port %u of %s; check "
+                            "the replication link and its firewall",
+                            port, addresses);
     }
     *ret_channel = channel;
     return 0;
 }
 
-int kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel, bool sends,
-                             char *data, size_t bytes, char **ret_error)
+kmr_err kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel,
+                                 bool sends, char *data, size_t bytes)
 {
     while (bytes > 0) {
         ssize_t done = sends
@@ -188,9 +188,8 @@ int kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel, bool sends,
                            : gnutls_record_recv(channel->session, data, bytes);
 
         if (done <= 0) {
-            return kmr_ctl_error_set(ret_error, -ECONNRESET,
-                                     "the connection broke: %s",
-                                     gnutls_strerror((int)done));
+            return kmr_ctl_fail(-ECONNRESET, "the connection broke: %s",
+                                gnutls_strerror((int)done));
         }
         data += done;
         bytes -= (size_t)done;

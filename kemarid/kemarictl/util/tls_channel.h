@@ -12,6 +12,8 @@
 
 #include <glib.h>
 
+#include "kemarictl/util/error.h"
+
 struct kmr_ctl_tls_channel;
 
 /* Returns a new random key in hexadecimal, to g_free(). */
@@ -22,14 +24,14 @@ char *kmr_ctl_tls_channel_key(void);
  * `addresses` are those of the `server`, as a list for kmr_links_split(). It
  * gives up after `meet_ms`.
  */
-int kmr_ctl_tls_channel_open(bool server, const char *addresses, unsigned port,
-                             const char *key, unsigned meet_ms,
-                             struct kmr_ctl_tls_channel **ret_channel,
-                             char **ret_error);
+kmr_err kmr_ctl_tls_channel_open(bool server, const char *addresses,
+                                 unsigned port, const char *key,
+                                 unsigned meet_ms,
+                                 struct kmr_ctl_tls_channel **ret_channel);
 
 /* Sends or receives exactly `bytes`. */
-int kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel, bool sends,
-                             char *data, size_t bytes, char **ret_error);
+kmr_err kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel,
+                                 bool sends, char *data, size_t bytes);
 
 /* Closes a channel. NULL is allowed. */
 void kmr_ctl_tls_channel_free(struct kmr_ctl_tls_channel *channel);

@@ -50,19 +50,16 @@ static xmlNode *find_op(const struct kmr_ctl_cib *cib, const char *resource,
     return kmr_xml_findf(primitive, "operations/op[@name='%s']", action);
 }
 
-static int raise_timeout(const char *vm, unsigned timeout_s, char **ret_error)
+static kmr_err raise_timeout(const char *vm, unsigned timeout_s)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     g_autofree char *text = g_strdup_printf("%us", timeout_s);
     struct kmr_ctl_vm_resource resource;
     xmlNode *op;
     const char *action;
-    int err;
 
-    if ((err = kmr_ctl_vm_resource_get(vm, &resource, ret_error)) ||
-        (err = kmr_ctl_cib_read(&cib, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_resource_get(vm, &resource));
+    TRY(kmr_ctl_cib_read(&cib));
     action = resource.clone[0] ? "promote" : "start";
     op = find_op(&cib, resource.id, action);
     /* Without an <op>, the administrator's op_defaults apply. */
@@ -72,11 +69,11 @@ static int raise_timeout(const char *vm, unsigned timeout_s, char **ret_error)
     printf("Raising the %s timeout of %s to %u s, for its memory's size\n",
            action, resource.id, timeout_s);
     kmr_xml_set(op, "timeout", text);
-    return kmr_ctl_cib_commit(&cib, ret_error);
+    return kmr_ctl_cib_commit(&cib);
 }
 
-static int allow(const char *vm, const char *xml, bool restores,
-                 uint32_t *ret_ms, char **ret_error)
+static kmr_err allow(const char *vm, const char *xml, bool restores,
+                     uint32_t *ret_ms)
 {
     uint32_t mib = memory_mib(vm, xml);
     uint32_t boot_ms =
@@ -88,23 +85,21 @@ static int allow(const char *vm, const char *xml, bool restores,
         *ret_ms = timeout_s * 1000;
     }
     return boot_ms / 1000 > kmr_ctl_settings_start_ms(vm) / 1000
-               ? raise_timeout(vm, timeout_s, ret_error)
+               ? raise_timeout(vm, timeout_s)
                : 0;
 }
 
-int kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms,
-                            char **ret_error)
+kmr_err kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
-    kmr_ctl_definition_get(vm, &definition, NULL);
-    return allow(vm, definition ? definition->xml : NULL, restores, ret_ms,
-                 ret_error);
+    QUIETLY(kmr_ctl_definition_get(vm, &definition));
+    return allow(vm, definition ? definition->xml : NULL, restores, ret_ms);
 }
 
-int kmr_ctl_boot_time_prepare(const char *vm, const char *xml, char **ret_error)
+kmr_err kmr_ctl_boot_time_prepare(const char *vm, const char *xml)
 {
-    return allow(vm, xml, false, NULL, ret_error);
+    return allow(vm, xml, false, NULL);
 }
 
 /* Returns the timeout that applies to `op`, which may be NULL. */
@@ -129,7 +124,7 @@ unsigned kmr_ctl_boot_time_shutdown_s(
     const char *vm, const struct kmr_ctl_vm_resource *resource)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    const xmlNode *op = kmr_ctl_cib_read(&cib, NULL) == 0
+    const xmlNode *op = QUIETLY(kmr_ctl_cib_read(&cib)) == 0
                             ? find_op(&cib, resource->id,
                                       resource->clone[0] ? "demote" : "stop")
                             : NULL;

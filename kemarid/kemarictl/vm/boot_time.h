@@ -9,6 +9,7 @@
 
 #include <stdint.h>
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/vm_resource.h"
 
 /*
@@ -16,12 +17,11 @@
  * needs that. With `restores`, the boot loads a saved state. Gets the time that
  * the boot may take in the optional `ret_ms`. It blocks, and follows error.h.
  */
-int kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms,
-                            char **ret_error);
+kmr_err kmr_ctl_boot_time_allow(const char *vm, bool restores,
+                                uint32_t *ret_ms);
 
 /* Does that for the domain `xml`, before it becomes the VM's definition. */
-int kmr_ctl_boot_time_prepare(const char *vm, const char *xml,
-                              char **ret_error);
+kmr_err kmr_ctl_boot_time_prepare(const char *vm, const char *xml);
 
 /*
  * Returns the time that kemarid gives the guest to power off, by this node's

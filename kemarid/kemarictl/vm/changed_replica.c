@@ -23,9 +23,9 @@ json_t *kmr_ctl_changed_replica_node(const char *node, const json_t *request)
 
     if (kmr_ctl_json_is(request, "node", node)) {
         /* Only an inspection reads the samples of a block device. */
-        kmr_ctl_client_call(KMR_ARGV("check-replica", name), INSPECT_TIMEOUT_MS,
-                            NULL, NULL);
-        kmr_ctl_vm_refresh(&vm, NULL);
+        QUIETLY(kmr_ctl_client_call(KMR_ARGV("check-replica", name),
+                                    INSPECT_TIMEOUT_MS, NULL));
+        QUIETLY(kmr_ctl_vm_refresh(&vm));
         replica = kmr_ctl_vm_replica(&vm, node);
     }
     return json_pack("{s:s}", "out",
@@ -49,14 +49,14 @@ static char *find_change(const struct kmr_ctl_vm *vm,
     char *text = NULL;
 
     if (replica->current && can_inspect(vm, replica->node) &&
-        kmr_ctl_nodes_run_on(replica->node, "changed-replica", request, &text,
-                             NULL) == 0) {
+        QUIETLY(kmr_ctl_nodes_run_on(replica->node, "changed-replica", request,
+                                     &text)) == 0) {
         return text;
     }
     return g_strdup(replica->changed ? replica->text : "");
 }
 
-int kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
 {
     const char *changed_node = NULL;
     const char *other_node = NULL;
@@ -82,8 +82,8 @@ int kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm, char **ret_error)
     if (!changed_node || !other_node) {
         return 0;
     }
-    return kmr_ctl_error_set(
-        ret_error, -ESTALE,
+    return kmr_ctl_fail(
+        -ESTALE,
         "%s. To boot %s with that change, run on %s: kemarictl force-boot %s. "
         "To give the change up, run that on %s",
         change, vm->name, changed_node, vm->name, other_node);

@@ -10,6 +10,7 @@
 
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/vm.h"
 
 /*
@@ -17,8 +18,7 @@
  * pass over a current one that was changed, and prints a note for a stale one.
  * It follows error.h.
  */
-int kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm,
-                                  char **ret_error);
+kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm);
 
 /* Runs one node's part of that; see node_task.c. */
 json_t *kmr_ctl_changed_replica_node(const char *node, const json_t *request);

@@ -26,32 +26,32 @@
 #define MATCHES "xpath-query" /* cibadmin's wrapper of several matches */
 
 /* Runs cibadmin. Returns 0, -errno, or NO_SUCH_OBJECT without a message. */
-static int cibadmin(const char *const *argv, const char *input,
-                    uint32_t timeout_ms, char **ret_out, char **ret_error)
+static kmr_err cibadmin(const char *const *argv, const char *input,
+                        uint32_t timeout_ms, char **ret_out)
 {
     g_autofree char *error = NULL;
-    int status = kmr_ctl_program_run(argv, input, timeout_ms, ret_out, &error);
+    int status =
+        CATCH(&error, kmr_ctl_program_run(argv, input, timeout_ms, ret_out));
 
     if (status == 0 || (status == NO_SUCH_OBJECT && !input)) {
         return status;
     }
     if (status == NOT_CONNECTED) {
-        return kmr_ctl_error_set(
-            ret_error, -EHOSTDOWN,
+        return kmr_ctl_fail(
+            -EHOSTDOWN,
             geteuid() == 0
                 ? "Pacemaker does not respond; run: pcs cluster start"
                 : "Pacemaker refuses this user, or is stopped; try it as root");
     }
     /* Callers would take -ENOENT for an object that does not exist. */
-    return kmr_ctl_error_set(ret_error, -EIO, "%s",
-                             g_strdelimit(error, "\n", ' '));
+    return kmr_ctl_fail(-EIO, "%s", g_strdelimit(error, "\n", ' '));
 }
 
-static int query(const char *xpath, xmlDoc **ret_doc, char **ret_error)
+static kmr_err query(const char *xpath, xmlDoc **ret_doc)
 {
     g_autofree char *out = NULL, *text = NULL;
     int err = cibadmin(KMR_ARGV("cibadmin", "--query", "--xpath", xpath), NULL,
-                       QUERY_TIMEOUT_MS, &out, ret_error);
+                       QUERY_TIMEOUT_MS, &out);
     xmlDoc *doc;
 
     if (err < 0) {
@@ -63,8 +63,7 @@ static int query(const char *xpath, xmlDoc **ret_doc, char **ret_error)
             : g_strdup_printf("<" MATCHES ">%s</" MATCHES ">", out ? out : "");
     doc = kmr_xml_parse(text, strlen(text));
     if (!doc) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG,
-                                 "cibadmin has printed invalid XML");
+        return kmr_ctl_fail(-EBADMSG, "cibadmin has printed invalid XML");
     }
     *ret_doc = doc;
     return 0;
@@ -77,21 +76,17 @@ void kmr_ctl_cib_share_queries(void)
     sharing = true;
 }
 
-int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error)
+kmr_err kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc)
 {
     static xmlDoc *shared;
     static uint64_t read_ms;
 
     if (!sharing || !g_str_has_prefix(xpath, CONFIGURATION)) {
-        return query(xpath, ret_doc, ret_error);
+        return query(xpath, ret_doc);
     }
     if (!shared || kmr_now_ms() > read_ms + SHARED_MS) {
-        int err;
-
         g_clear_pointer(&shared, xmlFreeDoc);
-        if ((err = query(CONFIGURATION, &shared, ret_error))) {
-            return err;
-        }
+        TRY(query(CONFIGURATION, &shared));
         xmlNodeSetName(xmlDocGetRootElement(shared), BAD_CAST "cib");
         read_ms = kmr_now_ms();
     }
@@ -99,18 +94,18 @@ int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error)
     return 0;
 }
 
-int kmr_ctl_cib_test(const char *condition, char **ret_error)
+kmr_err kmr_ctl_cib_test(const char *condition)
 {
     g_autofree char *xpath = g_strdup_printf("/cib[%s]", condition);
     int err = cibadmin(KMR_ARGV("cibadmin", "--query", "--no-children",
                                 "--xpath", xpath),
-                       NULL, QUERY_TIMEOUT_MS, NULL, ret_error);
+                       NULL, QUERY_TIMEOUT_MS, NULL);
 
     return err < 0 ? err : err == 0;
 }
 
-int kmr_ctl_cib_wait(const char *verb, const char *id, char **ret_error,
-                     const char *format, ...)
+kmr_err kmr_ctl_cib_wait(const char *verb, const char *id, const char *format,
+                         ...)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = WAIT_TIMEOUT_MS };
     g_autofree char *condition = NULL;
@@ -121,62 +116,61 @@ int kmr_ctl_cib_wait(const char *verb, const char *id, char **ret_error,
     condition = g_strdup_vprintf(format, args);
     va_end(args);
     while (!met && kmr_ctl_wait_next(&wait)) {
-        met = kmr_ctl_cib_test(condition, ret_error);
+        met = kmr_ctl_cib_test(condition);
     }
     return met ? MIN(met, 0)
-               : kmr_ctl_error_set(ret_error, -ETIMEDOUT,
-                                   "Pacemaker does not %s %s; see `pcs status`",
-                                   verb, id);
+               : kmr_ctl_fail(-ETIMEDOUT,
+                              "Pacemaker does not %s %s; see `pcs status`",
+                              verb, id);
 }
 
-static int change(const char *const *argv, const char *input, char **ret_error)
+static kmr_err change(const char *const *argv, const char *input)
 {
-    int err =
-        kmr_ctl_cib_test("@have-quorum='1' or @have-quorum='true'", ret_error);
+    int err = kmr_ctl_cib_test("@have-quorum='1' or @have-quorum='true'");
 
     if (err == 0) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOLINK,
+        return kmr_ctl_fail(
+            -ENOLINK,
             "this node has no quorum; start more nodes, and try again");
     }
     if (err > 0) {
-        err = cibadmin(argv, input, CHANGE_TIMEOUT_MS, NULL, ret_error);
+        err = cibadmin(argv, input, CHANGE_TIMEOUT_MS, NULL);
     }
     return MIN(err, 0);
 }
 
-int kmr_ctl_cib_merge_into(const char *section, const char *xml,
-                           char **ret_error)
+kmr_err kmr_ctl_cib_merge_into(const char *section, const char *xml)
 {
     return change(KMR_ARGV("cibadmin", "--modify", "--allow-create", "--scope",
                            section, "--xml-pipe"),
-                  xml, ret_error);
+                  xml);
 }
 
-int kmr_ctl_cib_merge(const char *xml, char **ret_error)
+kmr_err kmr_ctl_cib_merge(const char *xml)
 {
-    return kmr_ctl_cib_merge_into("resources", xml, ret_error);
+    return kmr_ctl_cib_merge_into("resources", xml);
 }
 
-int kmr_ctl_cib_delete(const char *xpath, char **ret_error)
+kmr_err kmr_ctl_cib_delete(const char *xpath)
 {
     return change(KMR_ARGV("cibadmin", "--delete-all", "--force", "--xpath",
                            xpath),
-                  NULL, ret_error);
+                  NULL);
 }
 
 /* ---- Changes with several parts ---- */
 
-int kmr_ctl_cib_read(struct kmr_ctl_cib *cib, char **ret_error)
+kmr_err kmr_ctl_cib_read(struct kmr_ctl_cib *cib)
 {
     g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_cib_query(CONFIGURATION, &doc, ret_error);
+    int err = kmr_ctl_cib_query(CONFIGURATION, &doc);
     xmlNode *root = xmlDocGetRootElement(doc);
 
     if (!kmr_xml_find(root, "configuration[resources][constraints]")) {
-        return err ? err
-                   : kmr_ctl_error_set(ret_error, -EACCES,
-                                       "this user cannot read the whole CIB");
+        if (err) {
+            return err;
+        }
+        return kmr_ctl_fail(-EACCES, "this user cannot read the whole CIB");
     }
     xmlNodeSetName(root, BAD_CAST "cib");
     /* Without a feature set, crm_diff prints an obsolete format. */
@@ -186,7 +180,7 @@ int kmr_ctl_cib_read(struct kmr_ctl_cib *cib, char **ret_error)
     return 0;
 }
 
-int kmr_ctl_cib_commit(struct kmr_ctl_cib *cib, char **ret_error)
+kmr_err kmr_ctl_cib_commit(struct kmr_ctl_cib *cib)
 {
     /* crm_diff exits with 1 if it has printed a difference. */
     static const char script[] =
@@ -199,15 +193,14 @@ int kmr_ctl_cib_commit(struct kmr_ctl_cib *cib, char **ret_error)
     int err;
 
     if (dprintf(fd, "%s", cib->committed) < 0) {
-        return kmr_ctl_error_file("write", old, -errno, ret_error);
+        return kmr_ctl_error_file("write", old, -errno);
     }
     if (kmr_ctl_program_run(KMR_ARGV("sh", "-c", script, old), now,
-                            QUERY_TIMEOUT_MS, &patch, ret_error) != 0) {
+                            QUERY_TIMEOUT_MS, &patch) != 0) {
         return -EIO;
     }
     err = strchr(patch, '<')
-              ? change(KMR_ARGV("cibadmin", "--patch", "--xml-pipe"), patch,
-                       ret_error)
+              ? change(KMR_ARGV("cibadmin", "--patch", "--xml-pipe"), patch)
               : 0;
     if (!err) {
         g_free(cib->committed);

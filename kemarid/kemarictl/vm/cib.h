@@ -4,13 +4,14 @@
 
 /*
  * Reads and changes Pacemaker's configuration, the CIB, with cibadmin(8). The
- * calling user's ACLs apply. The functions block for up to 30 s, and return 0
- * or -errno. On failure, the optional `ret_error` receives a message to
- * g_free().
+ * calling user's ACLs apply. The functions block for up to 30 s, and follow
+ * error.h.
  */
 
 #include <glib.h>
 #include <libxml/tree.h>
+
+#include "kemarictl/util/error.h"
 
 #define KMR_CTL_CIB_RESOURCES "/cib/configuration/resources"
 /* This template has the record of the VM %s; see site_record.h. */
@@ -29,7 +30,7 @@
  * Gets the elements that match `xpath`. They are the children of the root of
  * `ret_doc`, and there may be none. Free the document with xmlFreeDoc().
  */
-int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error);
+kmr_err kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc);
 
 /*
  * Lets the queries of the configuration within half a second share one run of
@@ -41,24 +42,23 @@ void kmr_ctl_cib_share_queries(void);
  * Merges the element `xml` into the resources section, by its IDs. This is
  * refused without quorum, where the change could be lost or undo another.
  */
-int kmr_ctl_cib_merge(const char *xml, char **ret_error);
+kmr_err kmr_ctl_cib_merge(const char *xml);
 
 /* Does the same for another section, such as "crm_config". */
-int kmr_ctl_cib_merge_into(const char *section, const char *xml,
-                           char **ret_error);
+kmr_err kmr_ctl_cib_merge_into(const char *section, const char *xml);
 
 /* Deletes the elements that match `xpath`, if any. This needs quorum, too. */
-int kmr_ctl_cib_delete(const char *xpath, char **ret_error);
+kmr_err kmr_ctl_cib_delete(const char *xpath);
 
 /* Returns 1 if <cib> meets the XPath `condition`, 0 if not, or -errno. */
-int kmr_ctl_cib_test(const char *condition, char **ret_error);
+kmr_err kmr_ctl_cib_test(const char *condition);
 
 /*
  * Waits up to three minutes for the condition that the printf(3) `format`
  * yields. The error then is "Pacemaker does not VERB ID".
  */
-int kmr_ctl_cib_wait(const char *verb, const char *id, char **ret_error,
-                     const char *format, ...) G_GNUC_PRINTF(4, 5);
+kmr_err kmr_ctl_cib_wait(const char *verb, const char *id, const char *format,
+                         ...) G_GNUC_PRINTF(3, 4);
 
 /* A copy of the configuration serves for a change with several parts. */
 struct kmr_ctl_cib {
@@ -67,13 +67,13 @@ struct kmr_ctl_cib {
 };
 
 /* Fills in the zeroed `cib`. */
-int kmr_ctl_cib_read(struct kmr_ctl_cib *cib, char **ret_error);
+kmr_err kmr_ctl_cib_read(struct kmr_ctl_cib *cib);
 
 /*
  * Applies what has changed in the copy since its read or its last commit, in
  * one step. Other changes of the CIB are kept. This needs quorum.
  */
-int kmr_ctl_cib_commit(struct kmr_ctl_cib *cib, char **ret_error);
+kmr_err kmr_ctl_cib_commit(struct kmr_ctl_cib *cib);
 
 /* Frees the members of `cib`. The attribute does so at the end of a scope. */
 void kmr_ctl_cib_clear(struct kmr_ctl_cib *cib);

@@ -60,19 +60,20 @@ int kmr_ctl_client_request_amended(const struct kmr_ctl_args *args,
     return status != 0 ? status : print_status;
 }
 
-json_t *kmr_ctl_client_query(const char *command, int wait_ms, char **ret_error)
+json_t *kmr_ctl_client_query(const char *command, int wait_ms,
+                             char **ret_message)
 {
     g_autofree char *out = NULL, *err = NULL;
 
     kmr_ipc_call(1, &command, wait_ms, &out, &err);
-    if (ret_error) {
-        *ret_error = g_steal_pointer(&err);
+    if (ret_message) {
+        *ret_message = g_steal_pointer(&err);
     }
     return out ? json_loads(out, 0, NULL) : NULL;
 }
 
-int kmr_ctl_client_call(const char *const *request, int wait_ms,
-                        json_t **ret_reply, char **ret_error)
+kmr_err kmr_ctl_client_call(const char *const *request, int wait_ms,
+                            json_t **ret_reply)
 {
     g_autofree char *out = NULL, *error = NULL;
     int count = 0, code;
@@ -82,26 +83,23 @@ int kmr_ctl_client_call(const char *const *request, int wait_ms,
     }
     code = kmr_ipc_call(count, request, wait_ms, &out, &error);
     if (code != 0) {
-        return kmr_ctl_error_set(ret_error, code, "%s",
-                                 code < 0 ? kmr_ctl_client_strerror(code)
-                                 : *error ? error
-                                          : "see: kemarictl events");
+        return kmr_ctl_fail(code, "%s",
+                            code < 0 ? kmr_ctl_client_strerror(code)
+                            : *error ? error
+                                     : "see: kemarictl events");
     }
     if (ret_reply && !(*ret_reply = json_loads(out, 0, NULL))) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG,
-                                 "invalid reply from kemarid");
+        return kmr_ctl_fail(-EBADMSG, "invalid reply from kemarid");
     }
     return 0;
 }
 
-int kmr_ctl_client_get_status(const char *vm,
-                              struct kmr_info_status **ret_status,
-                              char **ret_error)
+kmr_err kmr_ctl_client_get_status(const char *vm,
+                                  struct kmr_info_status **ret_status)
 {
     const char *const request[] = { "status", vm, NULL };
     json_auto_t *reply = NULL;
-    int err =
-        kmr_ctl_client_call(request, KMR_CTL_CLIENT_WAIT_MS, &reply, ret_error);
+    int err = kmr_ctl_client_call(request, KMR_CTL_CLIENT_WAIT_MS, &reply);
 
     if (!err) {
         *ret_status = kmr_info_status_new(reply);

@@ -11,6 +11,7 @@
 
 #include "common/info.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/error.h"
 
 #define KMR_CTL_CLIENT_TIMEOUT_MS 10000 /* default for a request */
 
@@ -43,26 +44,25 @@ int kmr_ctl_client_request_amended(const struct kmr_ctl_args *args,
 /*
  * Sends `command` without arguments, and waits up to `wait_ms`. Returns the
  * JSON output as a new reference, even if the command failed, or NULL. Unless
- * `ret_error` is NULL, it receives the error text to free(), or NULL.
+ * `ret_message` is NULL, it receives the error text to free(), or NULL.
  */
 json_t *kmr_ctl_client_query(const char *command, int wait_ms,
-                             char **ret_error);
+                             char **ret_message);
 
 /*
  * Sends the NULL-terminated `request`, and waits up to `wait_ms`. Returns
  * kemarid's exit status or -errno; see error.h. After a success, the optional
  * `ret_reply` receives the JSON output as a new reference.
  */
-int kmr_ctl_client_call(const char *const *request, int wait_ms,
-                        json_t **ret_reply, char **ret_error);
+kmr_err kmr_ctl_client_call(const char *const *request, int wait_ms,
+                            json_t **ret_reply);
 
 /*
  * Gets a new status of `vm`, or of all VMs for NULL. Returns like
  * kmr_ctl_client_call().
  */
-int kmr_ctl_client_get_status(const char *vm,
-                              struct kmr_info_status **ret_status,
-                              char **ret_error);
+kmr_err kmr_ctl_client_get_status(const char *vm,
+                                  struct kmr_info_status **ret_status);
 
 /* Returns a new status of all VMs. Without a reply, it is not `present`. */
 struct kmr_info_status *kmr_ctl_client_status(int wait_ms);

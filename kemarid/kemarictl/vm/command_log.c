@@ -73,9 +73,9 @@ static void record(const struct kmr_ctl_args *args, const char *vm,
          strcmp(args->command->name, "verify") == 0)) {
         state = "scheduled";
     }
-    kmr_ctl_client_call(KMR_ARGV("record", "command", state, vm ? vm : "",
-                                 subject_of(args), text),
-                        WAIT_MS, NULL, NULL);
+    QUIETLY(kmr_ctl_client_call(KMR_ARGV("record", "command", state,
+                                         vm ? vm : "", subject_of(args), text),
+                                WAIT_MS, NULL));
 }
 
 void kmr_ctl_command_log_begin(const struct kmr_ctl_args *args, const char *vm)

@@ -49,9 +49,9 @@ static struct kmr_info_pair *find_pair(
  * not keep, as the keys of an object. A drain is meant to move what Kemari does
  * not manage on that node.
  */
-static int find_victims(const struct kmr_ctl_scheduler *scheduler,
-                        const struct kmr_ctl_what_if *what_if,
-                        json_t **ret_victims, char **ret_error)
+static kmr_err find_victims(const struct kmr_ctl_scheduler *scheduler,
+                            const struct kmr_ctl_what_if *what_if,
+                            json_t **ret_victims)
 {
     g_autofree char *others =
         g_strdup_printf(RESOURCES
@@ -61,7 +61,7 @@ static int find_victims(const struct kmr_ctl_scheduler *scheduler,
                             : "contains(@resource_agent, ':VirtualDomain')",
                         what_if->drain ? what_if->drain : "");
     g_autoptr(xmlDoc) plan = NULL;
-    int err = kmr_ctl_scheduler_plan(scheduler, what_if, &plan, ret_error);
+    int err = kmr_ctl_scheduler_plan(scheduler, what_if, &plan);
     json_t *victims;
     char *other;
 
@@ -112,7 +112,7 @@ static char *find_better_standby(const struct kmr_ctl_scheduler *scheduler,
         json_auto_t *left = NULL;
 
         what_if.standby_to = node;
-        if (find_victims(scheduler, &what_if, &left, NULL) == 0 &&
+        if (QUIETLY(find_victims(scheduler, &what_if, &left)) == 0 &&
             !json_object_get(left, id) &&
             json_object_size(left) < json_object_size(victims)) {
             return node;
@@ -182,12 +182,12 @@ static void describe(const struct kmr_ctl_scheduler *scheduler,
     }
 }
 
-static int check(const struct kmr_ctl_what_if *what_if, char **ret_error)
+static kmr_err check(const struct kmr_ctl_what_if *what_if)
 {
     KMR_CTL_SCHEDULER_AUTO struct kmr_ctl_scheduler scheduler = { 0 };
     g_autoptr(GString) lines = g_string_new(NULL);
     json_auto_t *victims = NULL, *anyway = NULL;
-    int err = kmr_ctl_scheduler_load(&scheduler, ret_error);
+    int err = kmr_ctl_scheduler_load(&scheduler);
     const json_t *value;
     const char *id;
 
@@ -195,9 +195,9 @@ static int check(const struct kmr_ctl_what_if *what_if, char **ret_error)
         (what_if->handover && !kmr_ctl_scheduler_has_constraints(&scheduler))) {
         return err;
     }
-    if ((err = find_victims(&scheduler, what_if, &victims, ret_error)) ||
+    if ((err = find_victims(&scheduler, what_if, &victims)) ||
         json_object_size(victims) == 0 ||
-        (err = find_victims(&scheduler, &no_change, &anyway, ret_error))) {
+        (err = find_victims(&scheduler, &no_change, &anyway))) {
         return err;
     }
     json_object_foreach(victims, id, value) {
@@ -205,19 +205,16 @@ static int check(const struct kmr_ctl_what_if *what_if, char **ret_error)
             describe(&scheduler, what_if, victims, id, lines);
         }
     }
-    return lines->len > 0
-               ? kmr_ctl_error_set(ret_error, -EBUSY, "%s", lines->str)
-               : 0;
+    return lines->len > 0 ? kmr_ctl_fail(-EBUSY, "%s", lines->str) : 0;
 }
 
-int kmr_ctl_consequences_check_handover(const char *vm, char **ret_error)
+kmr_err kmr_ctl_consequences_check_handover(const char *vm)
 {
     g_autofree char *error = NULL;
-    int err = check(&(struct kmr_ctl_what_if){ .handover = vm }, &error);
+    int err = CATCH(&error, check(&(struct kmr_ctl_what_if){ .handover = vm }));
 
     if (err == -EBUSY) {
-        return kmr_ctl_error_set(ret_error, err, "%s cannot move now:%s", vm,
-                                 error);
+        return kmr_ctl_fail(err, "%s cannot move now:%s", vm, error);
     }
     if (err) {
         printf("The constraints of %s are not checked: %s\n", vm, error);
@@ -225,17 +222,17 @@ int kmr_ctl_consequences_check_handover(const char *vm, char **ret_error)
     return 0;
 }
 
-int kmr_ctl_consequences_check_drain(const char *node, char **ret_error)
+kmr_err kmr_ctl_consequences_check_drain(const char *node)
 {
-    int err = check(&(struct kmr_ctl_what_if){ .drain = node }, ret_error);
+    int err = check(&(struct kmr_ctl_what_if){ .drain = node });
 
-    return kmr_ctl_error_prefix(ret_error, err, "%s cannot be drained now:%s",
-                                node, err == -EBUSY ? "" : " ");
+    return kmr_ctl_error_prefix(err, "%s cannot be drained now:%s", node,
+                                err == -EBUSY ? "" : " ");
 }
 
-int kmr_ctl_consequences_check_stop(const char *id, char **ret_error)
+kmr_err kmr_ctl_consequences_check_stop(const char *id)
 {
-    return check(&(struct kmr_ctl_what_if){ .disable = id }, ret_error);
+    return check(&(struct kmr_ctl_what_if){ .disable = id });
 }
 
 char *kmr_ctl_consequences_explain_no_boot(const char *id)
@@ -244,8 +241,8 @@ char *kmr_ctl_consequences_explain_no_boot(const char *id)
     g_autofree char *constraint = NULL;
     g_autoptr(xmlDoc) plan = NULL;
 
-    if (kmr_ctl_scheduler_load(&scheduler, NULL) != 0 ||
-        kmr_ctl_scheduler_plan(&scheduler, &no_change, &plan, NULL) != 0 ||
+    if (QUIETLY(kmr_ctl_scheduler_load(&scheduler)) != 0 ||
+        QUIETLY(kmr_ctl_scheduler_plan(&scheduler, &no_change, &plan)) != 0 ||
         kmr_ctl_scheduler_boots(plan, id)) {
         return NULL;
     }
@@ -272,12 +269,11 @@ static bool is_colocated(const struct kmr_ctl_scheduler *scheduler,
 }
 
 /* Adds the moves that prepare for a change, and makes them in `scheduler`. */
-static int prepare_for(struct kmr_ctl_scheduler *scheduler,
-                       struct kmr_ctl_what_if what_if, json_t *moves,
-                       char **ret_error)
+static kmr_err prepare_for(struct kmr_ctl_scheduler *scheduler,
+                           struct kmr_ctl_what_if what_if, json_t *moves)
 {
     json_auto_t *victims = NULL;
-    int err = find_victims(scheduler, &what_if, &victims, ret_error);
+    int err = find_victims(scheduler, &what_if, &victims);
     const json_t *value;
     const char *id;
 
@@ -300,17 +296,14 @@ static int prepare_for(struct kmr_ctl_scheduler *scheduler,
     return err;
 }
 
-int kmr_ctl_consequences_place_standbys(json_t *vms, json_t *moves,
-                                        char **ret_error)
+kmr_err kmr_ctl_consequences_place_standbys(json_t *vms, json_t *moves)
 {
     KMR_CTL_SCHEDULER_AUTO struct kmr_ctl_scheduler scheduler = { 0 };
-    int err = kmr_ctl_scheduler_load(&scheduler, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_scheduler_load(&scheduler));
     if (kmr_ctl_scheduler_has_constraints(&scheduler)) {
-        err = prepare_for(&scheduler, no_change, moves, ret_error);
+        err = prepare_for(&scheduler, no_change, moves);
     }
     KMR_INFO_EACH(pair, scheduler.status->pairs) {
         const struct kmr_ctl_what_if changes[] = {
@@ -323,7 +316,7 @@ int kmr_ctl_consequences_place_standbys(json_t *vms, json_t *moves,
         }
         json_array_append_new(vms, json_string(pair->name));
         for (size_t k = 0; !err && k < G_N_ELEMENTS(changes); k++) {
-            err = prepare_for(&scheduler, changes[k], moves, ret_error);
+            err = prepare_for(&scheduler, changes[k], moves);
         }
     }
     return err;

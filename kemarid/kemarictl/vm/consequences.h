@@ -9,6 +9,8 @@
 
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
+
 /*
  * These return -EBUSY if Pacemaker would stop a guest afterwards, or leave it
  * unpromoted. The message has a line for each guest, with the constraint and
@@ -17,11 +19,11 @@
  * A handover may be the way out of a broken node. So it is not refused because
  * Pacemaker cannot be asked; the agent still keeps each guest running.
  */
-int kmr_ctl_consequences_check_handover(const char *vm, char **ret_error);
-int kmr_ctl_consequences_check_drain(const char *node, char **ret_error);
+kmr_err kmr_ctl_consequences_check_handover(const char *vm);
+kmr_err kmr_ctl_consequences_check_drain(const char *node);
 
 /* Returns -EBUSY if a stop of the primitive `id` would stop other resources. */
-int kmr_ctl_consequences_check_stop(const char *id, char **ret_error);
+kmr_err kmr_ctl_consequences_check_stop(const char *id);
 
 /*
  * Returns why Pacemaker does not boot the enabled primitive `id`, to g_free(),
@@ -34,7 +36,6 @@ char *kmr_ctl_consequences_explain_no_boot(const char *id);
  * names to the array `vms`. Appends to `moves` an object with "vm", "role",
  * "from" and "to" for each of their standbys that belongs on another node.
  */
-int kmr_ctl_consequences_place_standbys(json_t *vms, json_t *moves,
-                                        char **ret_error);
+kmr_err kmr_ctl_consequences_place_standbys(json_t *vms, json_t *moves);
 
 #endif

@@ -93,8 +93,8 @@ static const struct obstacle unsafe[] = {
     { 0 },
 };
 
-static int check(const xmlNode *config, const char *id,
-                 const struct obstacle *obstacle, char **ret_error)
+static kmr_err check(const xmlNode *config, const char *id,
+                     const struct obstacle *obstacle)
 {
     g_autofree char *quoted = g_strdup_printf("'%s'", id);
 
@@ -109,26 +109,24 @@ static int check(const xmlNode *config, const char *id,
 
             g_string_replace(advice, "$ID", id, 0);
             g_string_replace(advice, "$FOUND", found, 0);
-            return kmr_ctl_error_set(ret_error, -EBUSY,
-                                     "the resource %s has the %s %s: %s", id,
-                                     obstacle->what, found, advice->str);
+            return kmr_ctl_fail(-EBUSY, "the resource %s has the %s %s: %s", id,
+                                obstacle->what, found, advice->str);
         }
     }
     return 0;
 }
 
-int kmr_ctl_constraints_check_movable(const xmlNode *config, const char *id,
-                                      char **ret_error)
+kmr_err kmr_ctl_constraints_check_movable(const xmlNode *config, const char *id)
 {
-    return check(config, id, immovable, ret_error);
+    return check(config, id, immovable);
 }
 
-int kmr_ctl_constraints_check_promotable(const xmlNode *config, const char *id,
-                                         char **ret_error)
+kmr_err kmr_ctl_constraints_check_promotable(const xmlNode *config,
+                                             const char *id)
 {
-    int err = check(config, id, immovable, ret_error);
+    int err = check(config, id, immovable);
 
-    return err ? err : check(config, id, unsafe, ret_error);
+    return err ? err : check(config, id, unsafe);
 }
 
 /* ---- The translation ---- */

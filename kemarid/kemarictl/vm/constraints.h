@@ -10,16 +10,18 @@
 #include <glib.h>
 #include <libxml/tree.h>
 
+#include "kemarictl/util/error.h"
+
 /*
  * Fails, as in error.h, if the constraints of the resource `id` cannot be moved
  * from or to a promoted role.
  */
-int kmr_ctl_constraints_check_movable(const xmlNode *config, const char *id,
-                                      char **ret_error);
+kmr_err kmr_ctl_constraints_check_movable(const xmlNode *config,
+                                          const char *id);
 
 /* Also fails if a constraint would shut the guest down after a takeover. */
-int kmr_ctl_constraints_check_promotable(const xmlNode *config, const char *id,
-                                         char **ret_error);
+kmr_err kmr_ctl_constraints_check_promotable(const xmlNode *config,
+                                             const char *id);
 
 /*
  * Makes all that refers to the resource `from` refer to `to`, except for the

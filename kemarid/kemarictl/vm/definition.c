@@ -24,13 +24,13 @@
 
 #include <glib.h>
 
-#include "common/format.h"
 #include "common/vm_id.h"
 #include "core/text.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/format.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition_file.h"
 #include "kemarictl/vm/vm_resource.h"
@@ -103,12 +103,11 @@ void kmr_ctl_definition_cleanup(struct kmr_ctl_definition **definition)
 }
 
 /* A name becomes part of XPaths, IDs and paths. */
-static int check_name(const char *vm, char **ret_error)
+static kmr_err check_name(const char *vm)
 {
     return kmr_text_is_name(vm)
                ? 0
-               : kmr_ctl_error_set(ret_error, -EINVAL,
-                                   "%s is not a valid VM name", vm);
+               : kmr_ctl_fail(-EINVAL, "%s is not a valid VM name", vm);
 }
 
 /* ---- Reading ---- */
@@ -135,13 +134,12 @@ static bool has_valid_origin(const struct kmr_ctl_definition *definition)
                : definition->storage != KMR_CTL_STORAGE_REPLICATED;
 }
 
-static int check_format(const xmlNode *template, const char *vm,
-                        char **ret_error)
+static kmr_err check_format(const xmlNode *template, const char *vm)
 {
     g_autofree char *what = g_strconcat("the definition of ", vm, NULL);
     g_autofree char *version = read_value(template, vm, "format");
 
-    return kmr_format_check(what, version, FORMAT_VERSION, ret_error);
+    return kmr_ctl_format_check(what, version, FORMAT_VERSION);
 }
 
 /* Returns the definition in `template`, or NULL if it is unreadable. */
@@ -156,7 +154,7 @@ static struct kmr_ctl_definition *parse_template(const xmlNode *template,
 
     definition->vm = g_strdup(vm);
     definition->origin = read_value(template, vm, "origin");
-    if (check_format(template, vm, NULL) != 0 || !disks ||
+    if (QUIETLY(check_format(template, vm)) != 0 || !disks ||
         !kmr_ctl_definition_parse_storage(disks, &definition->storage) ||
         !has_valid_origin(definition) || !xml ||
         kmr_domxml_read_text(xml, strlen(xml), vm, &dom, NULL) != 0 ||
@@ -167,9 +165,8 @@ static struct kmr_ctl_definition *parse_template(const xmlNode *template,
     return definition;
 }
 
-int kmr_ctl_definition_load(const char *vm,
-                            struct kmr_ctl_definition **ret_definition,
-                            char **ret_error)
+kmr_err kmr_ctl_definition_load(const char *vm,
+                                struct kmr_ctl_definition **ret_definition)
 {
     g_autofree char *path = g_strdup_printf(TEMPLATE, vm);
     struct kmr_ctl_definition *definition;
@@ -177,39 +174,33 @@ int kmr_ctl_definition_load(const char *vm,
     xmlDoc *doc;
     int err;
 
-    if ((err = check_name(vm, ret_error)) ||
-        (err = kmr_ctl_cib_query(path, &doc, ret_error))) {
-        return err;
-    }
+    TRY(check_name(vm));
+    TRY(kmr_ctl_cib_query(path, &doc));
     template = kmr_xml_child(xmlDocGetRootElement(doc), "template");
     if (!template) {
-        err = kmr_ctl_error_set(ret_error, -ENOENT,
-                                "%s is not defined; run: kemarictl define FILE",
-                                vm);
+        err = kmr_ctl_fail(-ENOENT,
+                           "%s is not defined; run: kemarictl define FILE", vm);
     } else if ((definition = parse_template(template, vm))) {
         *ret_definition = definition;
-    } else if (!(err = check_format(template, vm, ret_error))) {
-        err = kmr_ctl_error_set(ret_error, -EUCLEAN,
-                                "the definition of %s is damaged; run: "
-                                "kemarictl define FILE --disks=MODE",
-                                vm);
+    } else if (!(err = check_format(template, vm))) {
+        err = kmr_ctl_fail(-EUCLEAN,
+                           "the definition of %s is damaged; run: "
+                           "kemarictl define FILE --disks=MODE",
+                           vm);
     }
     xmlFreeDoc(doc);
     return err;
 }
 
-int kmr_ctl_definition_list(char ***ret_vms, char **ret_error)
+kmr_err kmr_ctl_definition_list(char ***ret_vms)
 {
     static const char prefix[] = "kemari-disks-";
     g_autoptr(GStrvBuilder) vms = g_strv_builder_new();
     xmlDoc *doc;
-    int err = kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
-                                "/template/*/nvpair[@name='disks']",
-                                &doc, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
+                          "/template/*/nvpair[@name='disks']",
+                          &doc));
     for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
          n = xmlNextElementSibling(n)) {
         char id[KMR_CTL_RESOURCE_ID_MAX];
@@ -238,10 +229,9 @@ static void add_tpm_image(struct kmr_ctl_definition *definition)
     xmlFreeDoc(doc);
 }
 
-static int read_from_file(const char *vm,
-                          const struct kmr_ctl_vm_resource *resource,
-                          struct kmr_ctl_definition **ret_definition,
-                          char **ret_error)
+static kmr_err read_from_file(const char *vm,
+                              const struct kmr_ctl_vm_resource *resource,
+                              struct kmr_ctl_definition **ret_definition)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
         g_new0(struct kmr_ctl_definition, 1);
@@ -249,13 +239,12 @@ static int read_from_file(const char *vm,
     if (resource->disks[0] &&
         !kmr_ctl_definition_parse_storage(resource->disks,
                                           &definition->storage)) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "the resource %s has the invalid parameter disks=%s", resource->id,
-            resource->disks);
+        return kmr_ctl_fail(
+            -EINVAL, "the resource %s has the invalid parameter disks=%s",
+            resource->id, resource->disks);
     }
-    if (kmr_ctl_definition_file_read(resource->config, &definition->xml, NULL,
-                                     ret_error) != 0) {
+    if (kmr_ctl_definition_file_read(resource->config, &definition->xml,
+                                     NULL) != 0) {
         return -EIO;
     }
     add_tpm_image(definition);
@@ -267,20 +256,19 @@ static int read_from_file(const char *vm,
     return 0;
 }
 
-int kmr_ctl_definition_get(const char *vm,
-                           struct kmr_ctl_definition **ret_definition,
-                           char **ret_error)
+kmr_err kmr_ctl_definition_get(const char *vm,
+                               struct kmr_ctl_definition **ret_definition)
 {
     struct kmr_ctl_vm_resource resource;
     g_autofree char *error = NULL;
-    int err = kmr_ctl_vm_resource_find(vm, &resource, &error);
+    int err = CATCH(&error, kmr_ctl_vm_resource_find(vm, &resource));
 
     if (err && err != -ENOENT) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error);
+        return kmr_ctl_fail(err, "%s", error);
     }
     return !err && resource.config[0]
-               ? read_from_file(vm, &resource, ret_definition, ret_error)
-               : kmr_ctl_definition_load(vm, ret_definition, ret_error);
+               ? read_from_file(vm, &resource, ret_definition)
+               : kmr_ctl_definition_load(vm, ret_definition);
 }
 
 struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
@@ -294,31 +282,30 @@ struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
         return parse_template(kmr_xml_find(primitive, path), resource.vm);
     }
     if (kmr_ctl_definition_file_responds(resource.config)) {
-        read_from_file(resource.id, &resource, &definition, NULL);
+        QUIETLY(read_from_file(resource.id, &resource, &definition));
     }
     return definition;
 }
 
 /* ---- Writing ---- */
 
-static int check_domain(const struct kmr_domxml *dom, const char *vm,
-                        char **ret_error)
+static kmr_err check_domain(const struct kmr_domxml *dom, const char *vm)
 {
     const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
 
     if (strcmp(kmr_domxml_name(dom), vm) != 0) {
         g_autofree char *name = kmr_vm_id_name(vm);
 
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "the domain's <name> is %s, but must be %s",
-                                 kmr_domxml_domain_name(dom), name);
+        return kmr_ctl_fail(-EINVAL,
+                            "the domain's <name> is %s, but must be %s",
+                            kmr_domxml_domain_name(dom), name);
     }
     for (size_t i = 0; i < G_N_ELEMENTS(secrets); i++) {
         const xmlNode *node = kmr_xml_find(root, secrets[i].path);
 
         if (node) {
-            return kmr_ctl_error_set(
-                ret_error, -EINVAL,
+            return kmr_ctl_fail(
+                -EINVAL,
                 "<%s> of %s has %s, which all readers of the CIB would see; %s",
                 (const char *)node->name, vm, secrets[i].what,
                 secrets[i].advice);
@@ -327,38 +314,35 @@ static int check_domain(const struct kmr_domxml *dom, const char *vm,
     return 0;
 }
 
-int kmr_ctl_definition_validate(const struct kmr_ctl_definition *definition,
-                                char **ret_error)
+kmr_err kmr_ctl_definition_validate(const struct kmr_ctl_definition *definition)
 {
     const char *vm = definition->vm;
     size_t len = strlen(definition->xml);
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *dom;
-    int err = check_name(vm, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(check_name(vm));
     if (definition->file) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "%s boots from a file on each node, which this command cannot "
             "change; first run: kemarictl define %s",
             vm, definition->file);
     }
     if (!has_valid_origin(definition)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "the origin of %s is not a node's name", vm);
+        return kmr_ctl_fail(-EINVAL, "the origin of %s is not a node's name",
+                            vm);
     }
     if (len > KMR_CTL_DEFINITION_XML_MAX) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "the XML of %s has %zu bytes; the limit is %d",
-                                 vm, len, KMR_CTL_DEFINITION_XML_MAX);
+        return kmr_ctl_fail(-EINVAL,
+                            "the XML of %s has %zu bytes; the limit is %d", vm,
+                            len, KMR_CTL_DEFINITION_XML_MAX);
     }
     if (kmr_domxml_read_text(definition->xml, len, vm, &dom, &error) != 0) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "%s", error.text);
+        return kmr_ctl_fail(-EINVAL, "%s", error.text);
     }
-    err = check_domain(dom, vm, ret_error);
+    err = check_domain(dom, vm);
     kmr_domxml_free(dom);
     return err;
 }
@@ -375,16 +359,12 @@ static void append_value(GString *xml, const char *vm, const char *name,
     g_string_append(xml, nvpair);
 }
 
-int kmr_ctl_definition_set(const struct kmr_ctl_definition *definition,
-                           char **ret_error)
+kmr_err kmr_ctl_definition_set(const struct kmr_ctl_definition *definition)
 {
     const char *vm = definition->vm;
     g_autoptr(GString) xml = g_string_new(NULL);
-    int err = kmr_ctl_definition_validate(definition, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_definition_validate(definition));
     g_string_printf(xml,
                     "<template id='kemari-definition-%s' class='ocf' "
                     "provider='kemari' type='vm' "
@@ -396,13 +376,13 @@ int kmr_ctl_definition_set(const struct kmr_ctl_definition *definition,
     append_value(xml, vm, "domain", definition->xml);
     append_value(xml, vm, "format", G_STRINGIFY(FORMAT_VERSION));
     g_string_append(xml, "</instance_attributes></template>");
-    return kmr_ctl_cib_merge(xml->str, ret_error);
+    return kmr_ctl_cib_merge(xml->str);
 }
 
-int kmr_ctl_definition_remove(const char *vm, char **ret_error)
+kmr_err kmr_ctl_definition_remove(const char *vm)
 {
     g_autofree char *path = g_strdup_printf(TEMPLATE, vm);
-    int err = check_name(vm, ret_error);
+    int err = check_name(vm);
 
-    return err ? err : kmr_ctl_cib_delete(path, ret_error);
+    return err ? err : kmr_ctl_cib_delete(path);
 }

@@ -8,13 +8,14 @@
  * affect a running QEMU: each node reads it again before a boot, and before it
  * opens its replica for a standby.
  *
- * The functions block, and return 0 or -errno. On failure, `ret_error` receives
- * a message to g_free().
+ * The functions block, and follow error.h.
  */
 
 #include <stdbool.h>
 
 #include <libxml/tree.h>
+
+#include "kemarictl/util/error.h"
 
 #define KMR_CTL_DEFINITION_XML_MAX 65536 /* bytes */
 
@@ -53,9 +54,8 @@ void kmr_ctl_definition_cleanup(struct kmr_ctl_definition **definition);
  * `config`, the result comes from the parameters and from this node's `file`.
  * Returns -ENOENT only if the VM is certainly not defined.
  */
-int kmr_ctl_definition_get(const char *vm,
-                           struct kmr_ctl_definition **ret_definition,
-                           char **ret_error);
+kmr_err kmr_ctl_definition_get(const char *vm,
+                               struct kmr_ctl_definition **ret_definition);
 
 /*
  * Returns the same for a <primitive> in a copy of the whole CIB, or NULL. Its
@@ -69,28 +69,26 @@ struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
  * has a `file`, or if its XML is invalid, too large, of another VM, or contains
  * a secret. This is no substitute for `kemarictl check`.
  */
-int kmr_ctl_definition_validate(const struct kmr_ctl_definition *definition,
-                                char **ret_error);
+kmr_err kmr_ctl_definition_validate(
+    const struct kmr_ctl_definition *definition);
 
 /*
  * Validates a definition, and creates or replaces it in one step. This needs
  * quorum. The caller holds the VM's lock from before it got the definition.
  */
-int kmr_ctl_definition_set(const struct kmr_ctl_definition *definition,
-                           char **ret_error);
+kmr_err kmr_ctl_definition_set(const struct kmr_ctl_definition *definition);
 
 /*
  * Gets the definition in the CIB, whatever the parameters of the VM's resource
  * are. Returns -ENOENT only if there is certainly none.
  */
-int kmr_ctl_definition_load(const char *vm,
-                            struct kmr_ctl_definition **ret_definition,
-                            char **ret_error);
+kmr_err kmr_ctl_definition_load(const char *vm,
+                                struct kmr_ctl_definition **ret_definition);
 
 /* Gets the names of the VMs that are defined in the CIB, for g_strfreev(). */
-int kmr_ctl_definition_list(char ***ret_vms, char **ret_error);
+kmr_err kmr_ctl_definition_list(char ***ret_vms);
 
 /* Removes the definition and site record of `vm`. Delete its resource first. */
-int kmr_ctl_definition_remove(const char *vm, char **ret_error);
+kmr_err kmr_ctl_definition_remove(const char *vm);
 
 #endif

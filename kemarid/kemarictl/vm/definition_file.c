@@ -43,8 +43,8 @@ static const char *find_objection(int fd)
     return NULL;
 }
 
-int kmr_ctl_definition_file_read(const char *path, char **ret_text,
-                                 struct kmr_domxml **ret_dom, char **ret_error)
+kmr_err kmr_ctl_definition_file_read(const char *path, char **ret_text,
+                                     struct kmr_domxml **ret_dom)
 {
     /* One extra byte reveals an oversized file, and one is for the NUL. */
     const size_t size = KMR_DOMXML_TEXT_MAX + 2;
@@ -60,12 +60,12 @@ int kmr_ctl_definition_file_read(const char *path, char **ret_text,
         close(fd);
     }
     if (objection || len < 0) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "%s: %s", path,
-                                 objection ? objection : strerror((int)-len));
+        return kmr_ctl_fail(-EINVAL, "%s: %s", path,
+                            objection ? objection : strerror((int)-len));
     }
     if (ret_dom &&
         kmr_domxml_read_text(text, (size_t)len, path, ret_dom, &error) != 0) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "%s", error.text);
+        return kmr_ctl_fail(-EINVAL, "%s", error.text);
     }
     if (ret_text) {
         *ret_text = g_strdup(text);
@@ -75,7 +75,7 @@ int kmr_ctl_definition_file_read(const char *path, char **ret_text,
 
 static void probe(void *path)
 {
-    kmr_ctl_definition_file_read(path, NULL, NULL, NULL);
+    QUIETLY(kmr_ctl_definition_file_read(path, NULL, NULL));
 }
 
 bool kmr_ctl_definition_file_responds(const char *path)

@@ -24,7 +24,7 @@ static const char *look_up(const char *vm,
 
     /* The status of a host must not depend on Pacemaker. */
     if (kmr_domxml_read_file(cache, &dom, NULL) == 0 ||
-        (kmr_ctl_definition_get(vm, &definition, NULL) == 0 &&
+        (QUIETLY(kmr_ctl_definition_get(vm, &definition)) == 0 &&
          kmr_domxml_read_text(definition->xml, strlen(definition->xml), vm,
                               &dom, NULL) == 0)) {
         text = g_intern_string(get(dom));
@@ -65,7 +65,7 @@ const char *kmr_ctl_domain_word(const char *vm)
 
     /* `virsh destroy 101` would end the domain that has the number 101. */
     if (kmr_ctl_program_virsh_mistakes(name)) {
-        if (kmr_ctl_program_virsh_domain(vm, &word, NULL) == 0) {
+        if (QUIETLY(kmr_ctl_program_virsh_domain(vm, &word)) == 0) {
             return g_intern_string(word);
         }
         if ((uuid = look_up(vm, kmr_domxml_uuid))) {

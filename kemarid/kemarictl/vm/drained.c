@@ -15,12 +15,12 @@
 #define CANCEL_TIMEOUT_MS 60000u /* The drain may be asking Pacemaker. */
 #define PACEMAKER_TIMEOUT_S 20
 
-int kmr_ctl_drained_announce(const char *node, struct kmr_ctl_lock **ret_lock,
-                             char **ret_error)
+kmr_err kmr_ctl_drained_announce(const char *node,
+                                 struct kmr_ctl_lock **ret_lock)
 {
     g_autofree char *name = g_strdup_printf(LOCK_NAME, node);
 
-    return kmr_ctl_lock_acquire(name, "drain", NULL, ret_lock, ret_error);
+    return kmr_ctl_lock_acquire(name, "drain", NULL, ret_lock);
 }
 
 bool kmr_ctl_drained_is_announced(const char *node)
@@ -31,19 +31,19 @@ bool kmr_ctl_drained_is_announced(const char *node)
 }
 
 /* The request is a lock, so that it cannot outlast this process. */
-int kmr_ctl_drained_cancel(const char *node, char **ret_error)
+kmr_err kmr_ctl_drained_cancel(const char *node)
 {
     g_autofree char *name = g_strdup_printf(CANCEL_NAME, node);
     struct kmr_ctl_wait wait = { .timeout_ms = CANCEL_TIMEOUT_MS };
     struct kmr_ctl_lock *request = NULL;
-    int err = kmr_ctl_lock_acquire(name, "drain", NULL, &request, ret_error);
+    int err = kmr_ctl_lock_acquire(name, "drain", NULL, &request);
 
     while (!err && kmr_ctl_drained_is_announced(node)) {
         if (!kmr_ctl_wait_next(&wait)) {
-            err = kmr_ctl_error_set(ret_error, -ETIMEDOUT,
-                                    "`kemarictl drain %s` does not end; "
-                                    "interrupt it where it runs",
-                                    node);
+            err = kmr_ctl_fail(-ETIMEDOUT,
+                               "`kemarictl drain %s` does not end; "
+                               "interrupt it where it runs",
+                               node);
         }
     }
     kmr_ctl_lock_release(request);
@@ -57,11 +57,11 @@ bool kmr_ctl_drained_is_canceled(const char *node)
     return kmr_ctl_lock_is_held(name, "");
 }
 
-int kmr_ctl_drained_check(const char *vm, const char *node, char **ret_error)
+kmr_err kmr_ctl_drained_check(const char *vm, const char *node)
 {
     if (kmr_ctl_drained_is_announced(node)) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        return kmr_ctl_fail(
+            -EBUSY,
             "%s could not run on %s, which is being drained; use another node, "
             "or run: kemarictl drain %s --cancel",
             vm, node, node);
@@ -70,8 +70,8 @@ int kmr_ctl_drained_check(const char *vm, const char *node, char **ret_error)
     kmr_ctl_pacemaker_refresh(0, PACEMAKER_TIMEOUT_S);
     if (kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
                       "node[@name='%s'][@standby='true']", node)) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        return kmr_ctl_fail(
+            -EBUSY,
             "%s could not run on %s, which is drained; use another node, or "
             "run: kemarictl drain %s --cancel",
             vm, node, node);

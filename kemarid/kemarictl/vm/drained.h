@@ -9,22 +9,23 @@
  * of them sees the other. The functions block, and follow error.h.
  */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/lock.h"
 
 /* Announces the drain of `node`, until kmr_ctl_lock_release(). */
-int kmr_ctl_drained_announce(const char *node, struct kmr_ctl_lock **ret_lock,
-                             char **ret_error);
+kmr_err kmr_ctl_drained_announce(const char *node,
+                                 struct kmr_ctl_lock **ret_lock);
 
 /* Returns true while `kemarictl drain` runs for `node`, on any node. */
 bool kmr_ctl_drained_is_announced(const char *node);
 
 /* Asks that command to end, and waits until it has. */
-int kmr_ctl_drained_cancel(const char *node, char **ret_error);
+kmr_err kmr_ctl_drained_cancel(const char *node);
 
 /* Returns true while kmr_ctl_drained_cancel() waits, on any node. */
 bool kmr_ctl_drained_is_canceled(const char *node);
 
 /* Fails if `node` is being drained, or is in Pacemaker's standby mode. */
-int kmr_ctl_drained_check(const char *vm, const char *node, char **ret_error);
+kmr_err kmr_ctl_drained_check(const char *vm, const char *node);
 
 #endif

@@ -36,8 +36,10 @@ static const char *const streams[] = { "stdout", "stderr" };
 static int run(const char *path, const json_t *args)
 {
     g_autoptr(GStrvBuilder) builder = g_strv_builder_new();
-    KMR_CTL_FD_AUTO int out = kmr_ctl_root_dir_create(path, streams[0], NULL);
-    KMR_CTL_FD_AUTO int log = kmr_ctl_root_dir_create(path, streams[1], NULL);
+    KMR_CTL_FD_AUTO int out =
+        QUIETLY(kmr_ctl_root_dir_create(path, streams[0]));
+    KMR_CTL_FD_AUTO int log =
+        QUIETLY(kmr_ctl_root_dir_create(path, streams[1]));
     g_autoptr(GError) error = NULL;
     g_auto(GStrv) argv = NULL;
     GPid pid;
@@ -67,7 +69,7 @@ static void supervise(const char *path, const json_t *args)
     struct kmr_ctl_wait wait = { .timeout_ms = LINGER_MS };
     g_autofree char *status = g_strdup_printf("%d", run(path, args));
 
-    kmr_ctl_root_dir_write(path, STATUS, status, NULL);
+    QUIETLY(kmr_ctl_root_dir_write(path, STATUS, status));
     while (kmr_ctl_wait_next(&wait) && access(path, F_OK) == 0) {
         /* The caller's last task removes the directory. */
     }
@@ -75,10 +77,10 @@ static void supervise(const char *path, const json_t *args)
 }
 
 /* kemarid kills the process group of a task that has ended. */
-static int start(const char *path, const json_t *args, char **ret_error)
+static kmr_err start(const char *path, const json_t *args)
 {
     KMR_CTL_FD_AUTO int lock = -1;
-    int err = kmr_ctl_root_dir_make(path, ret_error);
+    int err = kmr_ctl_root_dir_make(path);
     pid_t pid;
 
     if (err) {
@@ -86,7 +88,7 @@ static int start(const char *path, const json_t *args, char **ret_error)
     }
     lock = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (lock < 0 || flock(lock, LOCK_EX | LOCK_NB) != 0 || (pid = fork()) < 0) {
-        return kmr_ctl_error_file("use", path, -errno, ret_error);
+        return kmr_ctl_error_file("use", path, -errno);
     }
     if (pid == 0) {
         int null = open("/dev/null", O_RDWR | O_CLOEXEC);
@@ -114,7 +116,7 @@ static bool is_supervised(const char *path)
 static bool add_output(json_t *reply, const char *path, const char *stream,
                        const json_t *request)
 {
-    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(path, stream, NULL);
+    KMR_CTL_FD_AUTO int fd = QUIETLY(kmr_ctl_root_dir_open(path, stream));
     guchar data[CHUNK_BYTES];
     ssize_t bytes = fd < 0 ? 0
                            : pread(fd, data, sizeof(data),
@@ -126,8 +128,7 @@ static bool add_output(json_t *reply, const char *path, const char *stream,
     return bytes > 0;
 }
 
-int kmr_ctl_forward_node(const json_t *request, char **ret_out,
-                         char **ret_error)
+kmr_err kmr_ctl_forward_node(const json_t *request, char **ret_out)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = QUIET_MS,
                                  .interval_ms = POLL_MS };
@@ -138,15 +139,15 @@ int kmr_ctl_forward_node(const json_t *request, char **ret_out,
     bool news = false;
 
     if (!g_uuid_string_is_valid(id)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "invalid ID");
+        return kmr_ctl_fail(-EINVAL, "invalid ID");
     }
     if (json_object_get(request, "args")) {
-        return start(path, json_object_get(request, "args"), ret_error);
+        return start(path, json_object_get(request, "args"));
     }
     while (!news && kmr_ctl_wait_next(&wait)) {
         /* In this order, no output can follow the status. */
         bool alive = is_supervised(path);
-        g_autofree char *status = kmr_ctl_root_dir_read(path, STATUS, NULL);
+        g_autofree char *status = QUIETLY(kmr_ctl_root_dir_read(path, STATUS));
 
         for (size_t i = 0; i < G_N_ELEMENTS(streams); i++) {
             news |= add_output(reply, path, streams[i], request);
@@ -154,7 +155,7 @@ int kmr_ctl_forward_node(const json_t *request, char **ret_out,
         if (!news && (status || !alive)) {
             kmr_ctl_root_dir_remove(KMR_CTL_RUN_DIR, name);
             if (!status) {
-                return kmr_ctl_error_set(ret_error, -ESRCH, "it was killed");
+                return kmr_ctl_fail(-ESRCH, "it was killed");
             }
             json_object_set_new(reply, STATUS,
                                 json_integer(
@@ -185,8 +186,7 @@ static void print_output(json_t *request, const json_t *reply)
     }
 }
 
-static int follow(const char *node, json_t *request, int *ret_status,
-                  char **ret_error)
+static kmr_err follow(const char *node, json_t *request, int *ret_status)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = RETURN_MS };
     int err = 0;
@@ -195,8 +195,7 @@ static int follow(const char *node, json_t *request, int *ret_status,
         g_autofree char *out = NULL;
         json_auto_t *reply = NULL;
 
-        g_clear_pointer(ret_error, g_free);
-        err = kmr_ctl_nodes_run_on(node, TASK, request, &out, ret_error);
+        err = kmr_ctl_nodes_run_on(node, TASK, request, &out);
         if (err) {
             continue;
         }
@@ -208,7 +207,10 @@ static int follow(const char *node, json_t *request, int *ret_status,
             return 0;
         }
     }
-    return err ? err : kmr_ctl_error_set(ret_error, -ETIMEDOUT, "no answer");
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(-ETIMEDOUT, "no answer");
 }
 
 int kmr_ctl_forward_backup(const char *node, const char *const *args)
@@ -221,15 +223,18 @@ int kmr_ctl_forward_backup(const char *node, const char *const *args)
     for (; *args && !err; args++) {
         if (json_array_append_new(json_object_get(request, "args"),
                                   json_string(*args)) != 0) {
-            err = kmr_ctl_error_set(&error, -EILSEQ, "%s is not UTF-8", *args);
+            err =
+                CATCH(&error, kmr_ctl_fail(-EILSEQ, "%s is not UTF-8", *args));
         }
     }
-    err = err ? err : kmr_ctl_nodes_run_on(node, TASK, request, NULL, &error);
-    if (kmr_ctl_error_prefix(&error, err,
-                             "cannot start the backup on %s: ", node) == 0) {
+    err = err ? err
+              : CATCH(&error, kmr_ctl_nodes_run_on(node, TASK, request, NULL));
+    if (CATCH(&error, kmr_ctl_error_prefix(
+                          err, "cannot start the backup on %s: ", node)) == 0) {
         json_object_del(request, "args");
-        kmr_ctl_error_prefix(&error, follow(node, request, &status, &error),
-                             "the backup on %s has no known result: ", node);
+        CATCH(&error, kmr_ctl_error_prefix(
+                          CATCH(&error, follow(node, request, &status)),
+                          "the backup on %s has no known result: ", node));
     }
     return error ? kmr_ctl_error_exit_status(error) : status;
 }

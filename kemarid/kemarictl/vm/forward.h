@@ -10,11 +10,12 @@
 
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
+
 /* Prints the output of the command with `args`, and returns its exit status. */
 int kmr_ctl_forward_backup(const char *node, const char *const *args);
 
 /* Does the other node's part. Gets a text to g_free(), and follows error.h. */
-int kmr_ctl_forward_node(const json_t *request, char **ret_out,
-                         char **ret_error);
+kmr_err kmr_ctl_forward_node(const json_t *request, char **ret_out);
 
 #endif

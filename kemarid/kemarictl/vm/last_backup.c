@@ -13,11 +13,11 @@
 #define ATTRIBUTE "kemari-last-backup"
 #define CACHE_US (30 * G_USEC_PER_SEC)
 
-int kmr_ctl_last_backup_set(const char *vm, time_t began, char **ret_error)
+kmr_err kmr_ctl_last_backup_set(const char *vm, time_t began)
 {
     g_autofree char *value = g_strdup_printf("%lld", (long long)began);
 
-    return kmr_ctl_vm_resource_set_meta(vm, ATTRIBUTE, value, ret_error);
+    return kmr_ctl_vm_resource_set_meta(vm, ATTRIBUTE, value);
 }
 
 time_t kmr_ctl_last_backup_get(const char *vm)
@@ -34,9 +34,9 @@ time_t kmr_ctl_last_backup_get(const char *vm)
         kmr_ctl_pacemaker_section("resources")) {
         expiry_us = g_get_monotonic_time() + CACHE_US;
         g_clear_pointer(&doc, xmlFreeDoc);
-        kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES "//nvpair[@name='" ATTRIBUTE
-                                                "']",
-                          &doc, NULL);
+        QUIETLY(kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
+                                  "//nvpair[@name='" ATTRIBUTE "']",
+                                  &doc));
     }
     kmr_xml_prop(kmr_xml_find(xmlDocGetRootElement(doc), query), "value", value,
                  sizeof(value));

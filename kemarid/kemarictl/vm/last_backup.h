@@ -10,8 +10,10 @@
 #include <stdbool.h>
 #include <time.h>
 
-/* Records a backup that began at `began`. Returns 0, or sets `ret_error`. */
-int kmr_ctl_last_backup_set(const char *vm, time_t began, char **ret_error);
+#include "kemarictl/util/error.h"
+
+/* Records a backup that began at `began`. */
+kmr_err kmr_ctl_last_backup_set(const char *vm, time_t began);
 
 /*
  * Returns when the last backup began, or 0 if there is none or Pacemaker does

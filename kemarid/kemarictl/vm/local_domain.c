@@ -46,8 +46,7 @@ static const char *find_stats(const char *stats, const char *vm)
 }
 
 /* Returns -EAGAIN, without a message, while libvirt is changing the state. */
-static int query_state(const char *vm, enum kmr_ctl_run_state *ret_state,
-                       char **ret_error)
+static kmr_err query_state(const char *vm, enum kmr_ctl_run_state *ret_state)
 {
     g_autofree char *out = NULL;
     int state = VIR_DOMAIN_SHUTOFF, reason = 0;
@@ -55,14 +54,14 @@ static int query_state(const char *vm, enum kmr_ctl_run_state *ret_state,
 
     /* With a domain's name, virsh would fail alike for any cause. */
     if (kmr_ctl_program_virsh(KMR_ARGV("domstats", "--raw", "--state"), NULL,
-                              QUERY_TIMEOUT_MS, &out, ret_error) != 0) {
+                              QUERY_TIMEOUT_MS, &out) != 0) {
         return -EIO;
     }
     entry = find_stats(out, vm);
     if (entry && sscanf(entry, " state.state=%d state.reason=%d", &state,
                         &reason) != 2) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG,
-                                 "virsh domstats shows no state for %s", vm);
+        return kmr_ctl_fail(-EBADMSG, "virsh domstats shows no state for %s",
+                            vm);
     }
     if (state == VIR_DOMAIN_SHUTDOWN ||
         (state == VIR_DOMAIN_PAUSED &&
@@ -79,40 +78,35 @@ static int query_state(const char *vm, enum kmr_ctl_run_state *ret_state,
     return 0;
 }
 
-static int wait_for_state(const char *vm, enum kmr_ctl_run_state *ret_state,
-                          char **ret_error)
+static kmr_err wait_for_state(const char *vm, enum kmr_ctl_run_state *ret_state)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = JOB_TIMEOUT_MS };
 
     while (kmr_ctl_wait_next(&wait)) {
-        int err = query_state(vm, ret_state, ret_error);
+        int err = query_state(vm, ret_state);
 
         if (err != -EAGAIN) {
             return err;
         }
     }
-    return kmr_ctl_error_set(
-        ret_error, -ETIMEDOUT,
-        "libvirt is still busy with %s; see `virsh domjobinfo %s`", vm,
-        kmr_ctl_domain_word(vm));
+    return kmr_ctl_fail(
+        -ETIMEDOUT, "libvirt is still busy with %s; see `virsh domjobinfo %s`",
+        vm, kmr_ctl_domain_word(vm));
 }
 
-int kmr_ctl_local_domain_is(const char *vm, const char *filter,
-                            char **ret_error)
+kmr_err kmr_ctl_local_domain_is(const char *vm, const char *filter)
 {
     return kmr_ctl_program_virsh_lists(KMR_ARGV("list", "--all", "--name",
                                                 filter),
-                                       vm, ret_error);
+                                       vm);
 }
 
-int kmr_ctl_local_domain_get(const char *vm,
-                             struct kmr_ctl_local_domain *ret_domain,
-                             char **ret_error)
+kmr_err kmr_ctl_local_domain_get(const char *vm,
+                                 struct kmr_ctl_local_domain *ret_domain)
 {
     struct kmr_ctl_local_domain domain = { 0 };
-    int err = wait_for_state(vm, &domain.state, ret_error);
-    int persistent =
-        err ? err : kmr_ctl_local_domain_is(vm, "--persistent", ret_error);
+    int err = wait_for_state(vm, &domain.state);
+    int persistent = err ? err : kmr_ctl_local_domain_is(vm, "--persistent");
     struct kmr_proc proc;
 
     if (persistent < 0) {
@@ -131,21 +125,19 @@ int kmr_ctl_local_domain_get(const char *vm,
 }
 
 /* `option` may be NULL. */
-static int dump_xml(const char *vm, const char *option, xmlDoc **ret_doc,
-                    char **ret_error)
+static kmr_err dump_xml(const char *vm, const char *option, xmlDoc **ret_doc)
 {
     g_autofree char *out = NULL;
     xmlDoc *doc;
 
     if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", "--security-info", "--domain",
                                        vm, option),
-                              NULL, QUERY_TIMEOUT_MS, &out, ret_error) != 0) {
+                              NULL, QUERY_TIMEOUT_MS, &out) != 0) {
         return -EIO;
     }
     doc = kmr_xml_parse(out, strlen(out));
     if (!doc) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG,
-                                 "virsh printed invalid XML for %s", vm);
+        return kmr_ctl_fail(-EBADMSG, "virsh printed invalid XML for %s", vm);
     }
     *ret_doc = doc;
     return 0;
@@ -174,44 +166,42 @@ static void add_backing_chains(xmlDoc *doc, xmlDoc *full)
     }
 }
 
-int kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc,
-                             char **ret_error)
+kmr_err kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc)
 {
     xmlDoc *full = NULL;
     int err;
 
     if (!live) {
-        return dump_xml(vm, "--inactive", ret_doc, ret_error);
+        return dump_xml(vm, "--inactive", ret_doc);
     }
-    err = dump_xml(vm, NULL, &full, ret_error);
-    if (!err && !(err = dump_xml(vm, "--migratable", ret_doc, ret_error))) {
+    err = dump_xml(vm, NULL, &full);
+    if (!err && !(err = dump_xml(vm, "--migratable", ret_doc))) {
         add_backing_chains(*ret_doc, full);
     }
     xmlFreeDoc(full);
     return err;
 }
 
-int kmr_ctl_local_domain_full_xml(const char *vm, xmlDoc **ret_doc,
-                                  char **ret_error)
+kmr_err kmr_ctl_local_domain_full_xml(const char *vm, xmlDoc **ret_doc)
 {
-    return dump_xml(vm, NULL, ret_doc, ret_error);
+    return dump_xml(vm, NULL, ret_doc);
 }
 
-int kmr_ctl_local_domain_qmp(const char *vm, const char *command,
-                             json_t **ret_result, char **ret_error)
+kmr_err kmr_ctl_local_domain_qmp(const char *vm, const char *command,
+                                 json_t **ret_result)
 {
     g_autofree char *out = NULL;
     json_auto_t *reply = NULL;
 
     if (kmr_ctl_program_virsh(KMR_ARGV("qemu-monitor-command", vm, command),
-                              NULL, QUERY_TIMEOUT_MS, &out, ret_error) != 0) {
+                              NULL, QUERY_TIMEOUT_MS, &out) != 0) {
         return -EIO;
     }
     reply = json_loads(out, 0, NULL);
     if (!json_object_get(reply, "return")) {
-        return kmr_ctl_error_set(
-            ret_error, -EIO, "QEMU: %s",
-            kmr_ctl_json_str(json_object_get(reply, "error"), "desc"));
+        return kmr_ctl_fail(-EIO, "QEMU: %s",
+                            kmr_ctl_json_str(json_object_get(reply, "error"),
+                                             "desc"));
     }
     if (ret_result) {
         *ret_result = json_incref(json_object_get(reply, "return"));
@@ -219,42 +209,38 @@ int kmr_ctl_local_domain_qmp(const char *vm, const char *command,
     return 0;
 }
 
-int kmr_ctl_local_domain_run_sized(const char *const *args, const char *input,
-                                   uint64_t bytes, char **ret_error)
+kmr_err kmr_ctl_local_domain_run_sized(const char *const *args,
+                                       const char *input, uint64_t bytes)
 {
     uint32_t timeout_ms =
         (uint32_t)MIN(JOB_TIMEOUT_MS + bytes / JOB_BYTES_PER_MS,
                       KMR_CHILD_JOB_MAX_MS);
 
-    return kmr_ctl_program_virsh(args, input, timeout_ms, NULL, ret_error) == 0
-               ? 0
-               : -EIO;
+    return kmr_ctl_program_virsh(args, input, timeout_ms, NULL) == 0 ? 0 : -EIO;
 }
 
-int kmr_ctl_local_domain_run(const char *const *args, const char *input,
-                             char **ret_error)
+kmr_err kmr_ctl_local_domain_run(const char *const *args, const char *input)
 {
-    return kmr_ctl_local_domain_run_sized(args, input, 0, ret_error);
+    return kmr_ctl_local_domain_run_sized(args, input, 0);
 }
 
-int kmr_ctl_local_domain_shut_down(const char *vm, char **ret_error)
+kmr_err kmr_ctl_local_domain_shut_down(const char *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = SHUTDOWN_TIMEOUT_MS };
     uint64_t press_ms = 0;
     enum kmr_ctl_run_state state = KMR_CTL_RUN_RUNNING;
     int err;
 
-    while (!(err = wait_for_state(vm, &state, ret_error)) &&
-           state != KMR_CTL_RUN_OFF) {
+    while (!(err = wait_for_state(vm, &state)) && state != KMR_CTL_RUN_OFF) {
         if (!kmr_ctl_wait_next(&wait)) {
-            return kmr_ctl_error_set(
-                ret_error, -ETIMEDOUT,
+            return kmr_ctl_fail(
+                -ETIMEDOUT,
                 "%s has not powered off in %u s; shut it down from inside", vm,
                 SHUTDOWN_TIMEOUT_MS / 1000);
         }
         /* A guest that is still booting misses the request. */
         if (kmr_now_ms() >= press_ms) {
-            kmr_ctl_local_domain_run(KMR_ARGV("shutdown", vm), NULL, NULL);
+            QUIETLY(kmr_ctl_local_domain_run(KMR_ARGV("shutdown", vm), NULL));
             press_ms = kmr_now_ms() + POWER_BUTTON_MS;
         }
     }

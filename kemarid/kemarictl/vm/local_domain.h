@@ -4,8 +4,7 @@
 
 /*
  * Queries and controls a domain of this node's libvirt, with virsh. The
- * functions block, and return 0 or -errno. On failure, `ret_error` receives a
- * message to g_free().
+ * functions block, and follow error.h.
  */
 
 #include <stdbool.h>
@@ -13,6 +12,8 @@
 
 #include <jansson.h>
 #include <libxml/tree.h>
+
+#include "kemarictl/util/error.h"
 
 enum kmr_ctl_run_state {
     KMR_CTL_RUN_OFF, /* The domain is shut off, or does not exist. */
@@ -28,44 +29,39 @@ struct kmr_ctl_local_domain {
 };
 
 /* Gets the domain's state, after any start, save or restore has ended. */
-int kmr_ctl_local_domain_get(const char *vm,
-                             struct kmr_ctl_local_domain *ret_domain,
-                             char **ret_error);
+kmr_err kmr_ctl_local_domain_get(const char *vm,
+                                 struct kmr_ctl_local_domain *ret_domain);
 
 /*
  * Returns 1 if `virsh list` with a `filter` such as "--autostart" shows the
  * domain, 0 if it does not, or -errno.
  */
-int kmr_ctl_local_domain_is(const char *vm, const char *filter,
-                            char **ret_error);
+kmr_err kmr_ctl_local_domain_is(const char *vm, const char *filter);
 
 /*
  * Gets the XML of the `live` domain, or else that of its next boot, including
  * any passwords. Free the document with xmlFreeDoc().
  */
-int kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc,
-                             char **ret_error);
+kmr_err kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc);
 
 /* Gets the live XML with all that libvirt has found, such as the aliases. */
-int kmr_ctl_local_domain_full_xml(const char *vm, xmlDoc **ret_doc,
-                                  char **ret_error);
+kmr_err kmr_ctl_local_domain_full_xml(const char *vm, xmlDoc **ret_doc);
 
 /* Runs a QMP command. The optional `ret_result` receives a new reference. */
-int kmr_ctl_local_domain_qmp(const char *vm, const char *command,
-                             json_t **ret_result, char **ret_error);
+kmr_err kmr_ctl_local_domain_qmp(const char *vm, const char *command,
+                                 json_t **ret_result);
 
 /* Runs a virsh command that may take minutes. `input` may be NULL. */
-int kmr_ctl_local_domain_run(const char *const *args, const char *input,
-                             char **ret_error);
+kmr_err kmr_ctl_local_domain_run(const char *const *args, const char *input);
 
 /* Likewise for one that writes or reads `bytes` of the guest's memory. */
-int kmr_ctl_local_domain_run_sized(const char *const *args, const char *input,
-                                   uint64_t bytes, char **ret_error);
+kmr_err kmr_ctl_local_domain_run_sized(const char *const *args,
+                                       const char *input, uint64_t bytes);
 
 /*
  * Asks the guest to power off, and waits up to five minutes for that. A guest
  * that does not comply keeps running.
  */
-int kmr_ctl_local_domain_shut_down(const char *vm, char **ret_error);
+kmr_err kmr_ctl_local_domain_shut_down(const char *vm);
 
 #endif

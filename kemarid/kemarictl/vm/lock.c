@@ -155,19 +155,17 @@ static char *find_command(const struct membership *mutex)
     return command;
 }
 
-static int report_holder(const struct membership *mutex, const char *vm,
-                         char **ret_error)
+static kmr_err report_holder(const struct membership *mutex, const char *vm)
 {
     g_autofree char *command = find_command(mutex);
     char node[KMR_NODE_MAX];
 
     kmr_cmap_member_name(mutex->earlier.nodeid, node, sizeof(node));
-    return kmr_ctl_error_set(
-        ret_error, -EBUSY,
-        "%s is locked by kemarictl%s%s on %s (process %u); "
-        "try again when that has ended",
-        vm, command ? " " : "", command ? command : "", node,
-        mutex->earlier.pid);
+    return kmr_ctl_fail(-EBUSY,
+                        "%s is locked by kemarictl%s%s on %s (process %u); "
+                        "try again when that has ended",
+                        vm, command ? " " : "", command ? command : "", node,
+                        mutex->earlier.pid);
 }
 
 bool kmr_ctl_lock_is_held(const char *vm, const char *command)
@@ -226,9 +224,9 @@ static bool is_held_by(const struct membership *mutex, const char *holder)
     return command && g_str_has_prefix(command, holder);
 }
 
-int kmr_ctl_lock_acquire(const char *vm, const char *command,
-                         const char *awaited, struct kmr_ctl_lock **ret_lock,
-                         char **ret_error)
+kmr_err kmr_ctl_lock_acquire(const char *vm, const char *command,
+                             const char *awaited,
+                             struct kmr_ctl_lock **ret_lock)
 {
     struct kmr_ctl_lock *lock = g_new0(struct kmr_ctl_lock, 1);
     struct kmr_ctl_wait wait = { .interval_ms = 1000 };
@@ -248,16 +246,14 @@ int kmr_ctl_lock_acquire(const char *vm, const char *command,
         result = join(&lock->mutex, vm, "");
     }
     if (result != CS_OK) {
-        err = kmr_ctl_error_set(ret_error, -EIO, "cannot lock %s: %s", vm,
-                                explain(result));
+        err = kmr_ctl_fail(-EIO, "cannot lock %s: %s", vm, explain(result));
     } else if (lock->mutex.earlier.nodeid != 0) {
-        err = report_holder(&lock->mutex, vm, ret_error);
+        err = report_holder(&lock->mutex, vm);
     } else if (!has_quorum()) {
-        err =
-            kmr_ctl_error_set(ret_error, -ENOLINK,
-                              "cannot lock %s: the cluster has no quorum; run: "
-                              "pcs cluster start --all",
-                              vm);
+        err = kmr_ctl_fail(-ENOLINK,
+                           "cannot lock %s: the cluster has no quorum; run: "
+                           "pcs cluster start --all",
+                           vm);
     } else {
         *ret_lock = lock;
         return 0;

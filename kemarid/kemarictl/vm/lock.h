@@ -12,6 +12,8 @@
 
 #include <stdbool.h>
 
+#include "kemarictl/util/error.h"
+
 struct kmr_ctl_lock;
 
 /*
@@ -20,9 +22,9 @@ struct kmr_ctl_lock;
  * for a holder whose name begins with the optional `awaited`. Programs that the
  * caller runs do not inherit the lock.
  */
-int kmr_ctl_lock_acquire(const char *vm, const char *command,
-                         const char *awaited, struct kmr_ctl_lock **ret_lock,
-                         char **ret_error);
+kmr_err kmr_ctl_lock_acquire(const char *vm, const char *command,
+                             const char *awaited,
+                             struct kmr_ctl_lock **ret_lock);
 
 /*
  * Returns true if `command`, or any command for "", is known to have the lock.

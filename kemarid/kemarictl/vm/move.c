@@ -18,9 +18,8 @@
 #define NO_NODE_MS 10000u
 #define STALL_MS 300000u
 
-int kmr_ctl_move_request(const char *name,
-                         const struct kmr_move_request *request,
-                         char **ret_error)
+kmr_err kmr_ctl_move_request(const char *name,
+                             const struct kmr_move_request *request)
 {
     g_autofree char *from = g_strconcat("from=", request->from, NULL);
     g_autofree char *id = g_strconcat("id=", request->id, NULL);
@@ -29,7 +28,7 @@ int kmr_ctl_move_request(const char *name,
     return kmr_ctl_client_call(KMR_ARGV("move", name, from, id, to,
                                         request->cancel ? "cancel=1"
                                                         : "cancel="),
-                               KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error);
+                               KMR_CTL_CLIENT_WAIT_MS, NULL);
 }
 
 char *kmr_ctl_move_progress(const struct kmr_info_pair *pair)
@@ -70,12 +69,12 @@ bool kmr_ctl_move_show_copy(const struct kmr_info_pair *pair)
 }
 
 /* Waits until another QEMU, or none, has the `role`. */
-static int pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
-                  const struct kmr_move_request *request, char **ret_error)
+static kmr_err pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
+                      const struct kmr_move_request *request)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS };
     uint64_t began_ms = kmr_now_ms(), renewed_ms = began_ms;
-    int err = kmr_ctl_move_request(vm->name, request, ret_error);
+    int err = kmr_ctl_move_request(vm->name, request);
 
     while (!err && kmr_ctl_wait_next(&wait)) {
         uint64_t now_ms = kmr_now_ms();
@@ -83,14 +82,14 @@ static int pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
         const struct kmr_info_spare_plan *plan;
 
         if (kmr_ctl_operation_is_interrupted()) {
-            return kmr_ctl_error_set(ret_error, -EINTR, "interrupted");
+            return kmr_ctl_fail(-EINTR, "interrupted");
         }
         if (now_ms >= renewed_ms + KMR_CTL_MOVE_RENEW_MS) {
             renewed_ms = now_ms;
-            kmr_ctl_move_request(vm->name, request, NULL);
+            QUIETLY(kmr_ctl_move_request(vm->name, request));
         }
         /* A kemarid that restarts hides its QEMU for a moment. */
-        if (kmr_ctl_vm_refresh(vm, NULL) != 0 || vm->pair->stale) {
+        if (QUIETLY(kmr_ctl_vm_refresh(vm)) != 0 || vm->pair->stale) {
             continue;
         }
         if (!g_str_equal(kmr_ctl_pair_status_qemu(vm->pair, role)->instance,
@@ -102,7 +101,7 @@ static int pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
              *plan->reason) ||
             (g_str_equal(plan->obstacle, "no-node") && request->to[0] &&
              now_ms >= began_ms + NO_NODE_MS)) {
-            return kmr_ctl_error_set(ret_error, -EIO, "%s", plan->reason);
+            return kmr_ctl_fail(-EIO, "%s", plan->reason);
         }
         progress = kmr_ctl_move_progress(vm->pair);
         if (kmr_ctl_wait_progress(&wait, "  %s", progress) ||
@@ -111,16 +110,17 @@ static int pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
         }
         kmr_ctl_move_show_copy(vm->pair);
     }
-    return err ? err
-               : kmr_ctl_error_set(
-                     ret_error, -ETIMEDOUT,
-                     "its %s stays on %s; see: kemarictl status %s",
-                     kmr_ctl_pair_status_role_text(role), request->from,
-                     vm->name);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(-ETIMEDOUT,
+                        "its %s stays on %s; see: kemarictl status %s",
+                        kmr_ctl_pair_status_role_text(role), request->from,
+                        vm->name);
 }
 
-int kmr_ctl_move_replace(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
-                         const char *to, char **ret_error)
+kmr_err kmr_ctl_move_replace(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
+                             const char *to)
 {
     const struct kmr_info_instance *qemu =
         kmr_ctl_pair_status_qemu(vm->pair, role);
@@ -133,13 +133,13 @@ int kmr_ctl_move_replace(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
     g_strlcpy(request.to, to, KMR_NODE_MAX);
     /* After Ctrl-C, the request would stay valid until it expires. */
     kmr_ctl_operation_hold_signals(true);
-    err = pursue(vm, role, &request, ret_error);
+    err = pursue(vm, role, &request);
     if (!err) {
         kmr_ctl_operation_hold_signals(false);
-        err = kmr_ctl_protection_wait_replaced(vm, generation, ret_error);
+        err = kmr_ctl_protection_wait_replaced(vm, generation);
     }
     request.cancel = true;
-    kmr_ctl_move_request(vm->name, &request, NULL);
+    QUIETLY(kmr_ctl_move_request(vm->name, &request));
     kmr_ctl_operation_hold_signals(false);
     return err;
 }

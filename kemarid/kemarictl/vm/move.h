@@ -7,6 +7,7 @@
  * functions block, and follow error.h.
  */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/vm.h"
 
@@ -14,9 +15,8 @@
 #define KMR_CTL_MOVE_RENEW_MS 2000u
 
 /* Sends one request for the VM `name`, and does not wait for its effect. */
-int kmr_ctl_move_request(const char *name,
-                         const struct kmr_move_request *request,
-                         char **ret_error);
+kmr_err kmr_ctl_move_request(const char *name,
+                             const struct kmr_move_request *request);
 
 /* Returns how far the move of `pair` (pair_status.h) is, to g_free(). */
 char *kmr_ctl_move_progress(const struct kmr_info_pair *pair);
@@ -30,7 +30,7 @@ bool kmr_ctl_move_show_copy(const struct kmr_info_pair *pair);
  * one. A VM that can have no spare moves without one. If its spare fails, the
  * VM stays as it is.
  */
-int kmr_ctl_move_replace(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
-                         const char *to, char **ret_error);
+kmr_err kmr_ctl_move_replace(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
+                             const char *to);
 
 #endif

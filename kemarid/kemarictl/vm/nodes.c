@@ -47,8 +47,8 @@ void kmr_ctl_nodes_unwrap(json_t *message)
     }
 }
 
-static int broadcast(const char *wait_for, const char *task, json_t *request,
-                     json_t **ret_results, char **ret_error)
+static kmr_err broadcast(const char *wait_for, const char *task,
+                         json_t *request, json_t **ret_results)
 {
     json_auto_t *message = json_pack("{s:s, s:O?, s:s*}", "task", task,
                                      "request", request, "wait_for", wait_for);
@@ -58,32 +58,30 @@ static int broadcast(const char *wait_for, const char *task, json_t *request,
 
     wrap(message, task, request);
     text = json_dumps(message, JSON_COMPACT);
-    err = kmr_ctl_client_call(KMR_ARGV("task", text), TASK_WAIT_MS, &reply,
-                              ret_error);
+    err = kmr_ctl_client_call(KMR_ARGV("task", text), TASK_WAIT_MS, &reply);
     *ret_results = json_incref(json_object_get(reply, "nodes"));
-    return kmr_ctl_error_prefix(ret_error, err, "cannot ask the nodes: ");
+    return kmr_ctl_error_prefix(err, "cannot ask the nodes: ");
 }
 
-static int require_answer(const char *node, const json_t *result,
-                          char **ret_error)
+static kmr_err require_answer(const char *node, const json_t *result)
 {
     return result && !json_is_null(result)
                ? 0
-               : kmr_ctl_error_set(ret_error, -ETIMEDOUT,
-                                   "%s did not answer; see kemarid's log there",
-                                   node);
+               : kmr_ctl_fail(-ETIMEDOUT,
+                              "%s did not answer; see kemarid's log there",
+                              node);
 }
 
-int kmr_ctl_nodes_run(const char *task, json_t *request, json_t **ret_results,
-                      char **ret_error)
+kmr_err kmr_ctl_nodes_run(const char *task, json_t *request,
+                          json_t **ret_results)
 {
     json_auto_t *results = NULL;
-    int err = broadcast(NULL, task, request, &results, ret_error);
+    int err = broadcast(NULL, task, request, &results);
     const char *node;
     json_t *result;
 
     json_object_foreach(results, node, result) {
-        err = err ? err : require_answer(node, result, ret_error);
+        err = err ? err : require_answer(node, result);
     }
     if (!err) {
         *ret_results = json_incref(results);
@@ -91,23 +89,24 @@ int kmr_ctl_nodes_run(const char *task, json_t *request, json_t **ret_results,
     return err;
 }
 
-int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
-                         char **ret_out, char **ret_error)
+kmr_err kmr_ctl_nodes_run_on(const char *node, const char *task,
+                             json_t *request, char **ret_out)
 {
     json_auto_t *results = NULL;
     const json_t *result;
     int err;
 
     json_object_set_new(request, "node", json_string(node));
-    err = broadcast(node, task, request, &results, ret_error) ? -EIO : 0;
+    err = broadcast(node, task, request, &results) ? -EIO : 0;
     result = json_object_get(results, node);
-    if (err || (err = require_answer(node, result, ret_error))) {
+    if (err) {
         return err;
     }
+    TRY(require_answer(node, result));
     if (json_object_get(result, "error")) {
         err = (int)kmr_ctl_json_int(result, "code");
-        return kmr_ctl_error_set(ret_error, err ? err : -EIO, "%s",
-                                 kmr_ctl_json_str(result, "error"));
+        return kmr_ctl_fail(err ? err : -EIO, "%s",
+                            kmr_ctl_json_str(result, "error"));
     }
     if (ret_out) {
         *ret_out = g_strdup(kmr_ctl_json_str(result, "out"));
@@ -115,8 +114,8 @@ int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
     return 0;
 }
 
-int kmr_ctl_nodes_virsh(const char *node, const char *const *args,
-                        const char *input, char **ret_out, char **ret_error)
+kmr_err kmr_ctl_nodes_virsh(const char *node, const char *const *args,
+                            const char *input, char **ret_out)
 {
     json_auto_t *request = json_pack("{s:[], s:s*}", "args", "input", input);
 
@@ -124,7 +123,7 @@ int kmr_ctl_nodes_virsh(const char *node, const char *const *args,
         json_array_append_new(json_object_get(request, "args"),
                               json_string(*args));
     }
-    return kmr_ctl_nodes_run_on(node, "virsh", request, ret_out, ret_error);
+    return kmr_ctl_nodes_run_on(node, "virsh", request, ret_out);
 }
 
 /* Before and during an adoption, another resource has the VM's constraints. */
@@ -144,10 +143,10 @@ static bool applies_to(const xmlNode *location, const char *vm)
     return strcmp(managed, vm) == 0 || strcmp(id, placeholder) == 0;
 }
 
-int kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts, char **ret_error)
+kmr_err kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    int err = kmr_ctl_cib_read(&cib, ret_error);
+    int err = kmr_ctl_cib_read(&cib);
     char name[KMR_NODE_MAX];
     const xmlNode *n;
 
@@ -172,7 +171,7 @@ bool kmr_ctl_nodes_is_first_host(const char *vm, const char *local)
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
     json_auto_t *hosts = NULL;
 
-    if (kmr_ctl_nodes_hosts(vm, &hosts, NULL) != 0) {
+    if (QUIETLY(kmr_ctl_nodes_hosts(vm, &hosts)) != 0) {
         return false;
     }
     status = kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);

@@ -12,25 +12,27 @@
 
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
+
 /*
  * Runs `task` with `request` on each node whose kemarid is online, including
  * this one. Gets a new object that maps their names to their results. Fails
  * unless all of them answer within a minute; the task may then have run on
  * some.
  */
-int kmr_ctl_nodes_run(const char *task, json_t *request, json_t **ret_results,
-                      char **ret_error);
+kmr_err kmr_ctl_nodes_run(const char *task, json_t *request,
+                          json_t **ret_results);
 
 /*
  * Runs a task that is for one node, and adds "node" to `request` for that.
  * Returns the task's own result, and its output in the optional `ret_out`.
  */
-int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
-                         char **ret_out, char **ret_error);
+kmr_err kmr_ctl_nodes_run_on(const char *node, const char *task,
+                             json_t *request, char **ret_out);
 
 /* Runs virsh on `node`, like kmr_ctl_program_virsh(), for at most a minute. */
-int kmr_ctl_nodes_virsh(const char *node, const char *const *args,
-                        const char *input, char **ret_out, char **ret_error);
+kmr_err kmr_ctl_nodes_virsh(const char *node, const char *const *args,
+                            const char *input, char **ret_out);
 
 /* Gives a task that was sent in the form of release 0.2 its present form. */
 void kmr_ctl_nodes_unwrap(json_t *message);
@@ -38,7 +40,7 @@ void kmr_ctl_nodes_unwrap(json_t *message);
 /*
  * Gets a new object whose keys are the nodes that may host `vm`, online or not.
  */
-int kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts, char **ret_error);
+kmr_err kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts);
 
 /* Returns true if `local` is the first by name of the online hosts of `vm`. */
 bool kmr_ctl_nodes_is_first_host(const char *vm, const char *local);

@@ -60,31 +60,25 @@ static void session_clear(struct session *session)
 
 /* ---- asking the nodes ---- */
 
-static int ask(const char *node, json_t *request, json_t **ret_reply,
-               char **ret_error)
+static kmr_err ask(const char *node, json_t *request, json_t **ret_reply)
 {
     g_autofree char *out = NULL;
-    int err = kmr_ctl_nodes_run_on(node, "nvram", request, &out, ret_error);
+    int err = kmr_ctl_nodes_run_on(node, "nvram", request, &out);
 
     *ret_reply = err ? NULL : json_loads(out, 0, NULL);
-    return kmr_ctl_error_prefix(ret_error, err, "%s: ", node);
+    return kmr_ctl_error_prefix(err, "%s: ", node);
 }
 
 /* Gets each node's reply. A node that fails has only an "error". */
-static int ask_all(const struct session *session, json_t *request,
-                   json_t **ret_replies, char **ret_error)
+static kmr_err ask_all(const struct session *session, json_t *request,
+                       json_t **ret_replies)
 {
     json_auto_t *results = NULL;
     const char *node;
     json_t *unused;
     /* If some node would not answer, each other is asked by itself. */
-    int err = session->all_nodes
-                  ? kmr_ctl_nodes_run("nvram", request, &results, ret_error)
-                  : 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(session->all_nodes ? kmr_ctl_nodes_run("nvram", request, &results) : 0);
     *ret_replies = json_object();
     json_object_foreach(session->nodes, node, unused) {
         const json_t *result = json_object_get(results, node);
@@ -92,7 +86,7 @@ static int ask_all(const struct session *session, json_t *request,
         json_t *reply = NULL;
 
         if (!result) {
-            ask(node, request, &reply, &error);
+            CATCH(&error, ask(node, request, &reply));
         } else if (json_object_get(result, "error")) {
             error = g_strdup_printf("%s: %s", node,
                                     kmr_ctl_json_str(result, "error"));
@@ -106,13 +100,13 @@ static int ask_all(const struct session *session, json_t *request,
     return 0;
 }
 
-static int list_nodes(struct session *session, char **ret_error)
+static kmr_err list_nodes(struct session *session)
 {
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
 
     session->nodes = json_object();
     session->all_nodes = true;
-    if (kmr_ctl_client_get_status(NULL, &status, ret_error) != 0) {
+    if (kmr_ctl_client_get_status(NULL, &status) != 0) {
         return -ENOTCONN;
     }
     KMR_INFO_EACH(member, status->members) {
@@ -129,32 +123,28 @@ static int list_nodes(struct session *session, char **ret_error)
 }
 
 /* Finds the newest label. */
-static int begin(struct session *session, char **ret_error)
+static kmr_err begin(struct session *session)
 {
     const struct kmr_ctl_nvram *nvram = session->nvram;
     json_auto_t *request =
         json_pack("{s:s, s:s}", "op", "survey", "vm", nvram->vm);
     json_t *replies = NULL, *reply;
     const char *node;
-    int err;
 
     /* kemarid runs few tasks at a time, and many VMs may boot at once. */
     session->lock = open(LOCK_FILE, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
     if (session->lock < 0 || flock(session->lock, LOCK_EX) != 0) {
-        return kmr_ctl_error_file("lock", LOCK_FILE, -errno, ret_error);
+        return kmr_ctl_error_file("lock", LOCK_FILE, -errno);
     }
-    if ((err = list_nodes(session, ret_error)) ||
-        (err = ask_all(session, request, &replies, ret_error))) {
-        return err;
-    }
+    TRY(list_nodes(session));
+    TRY(ask_all(session, request, &replies));
     json_decref(session->nodes);
     session->nodes = replies;
     json_object_foreach(replies, node, reply) {
         json_t *label = json_object_get(reply, "label");
 
         if (json_object_get(reply, "error")) {
-            return kmr_ctl_error_set(ret_error, -EIO, "%s",
-                                     kmr_ctl_json_str(reply, "error"));
+            return kmr_ctl_fail(-EIO, "%s", kmr_ctl_json_str(reply, "error"));
         }
         session->reused |=
             label && !kmr_ctl_json_is(label, "uuid", nvram->uuid);
@@ -193,8 +183,7 @@ static json_t *next_label(const struct session *session, const char *owner)
 }
 
 /* Stores a copy on the nodes, and takes over `label`. */
-static int store(struct session *session, json_t *label, const char *image,
-                 char **ret_error)
+static kmr_err store(struct session *session, json_t *label, const char *image)
 {
     size_t size = strlen(image), at = 0;
 
@@ -209,7 +198,7 @@ static int store(struct session *session, json_t *label, const char *image,
                       at + bytes == size ? label : NULL, "force",
                       session->boots);
         json_auto_t *replies = NULL;
-        int err = ask_all(session, request, &replies, ret_error);
+        int err = ask_all(session, request, &replies);
         const char *node;
         json_t *reply;
 
@@ -217,8 +206,8 @@ static int store(struct session *session, json_t *label, const char *image,
         json_object_foreach(replies, node, reply) {
             if (!err && json_object_get(reply, "error") &&
                 (!session->boots || strcmp(node, session->nvram->node) == 0)) {
-                err = kmr_ctl_error_set(ret_error, -EIO, "%s",
-                                        kmr_ctl_json_str(reply, "error"));
+                err =
+                    kmr_ctl_fail(-EIO, "%s", kmr_ctl_json_str(reply, "error"));
             }
         }
         if (err) {
@@ -229,16 +218,16 @@ static int store(struct session *session, json_t *label, const char *image,
     return 0;
 }
 
-static int publish(struct session *session, char **ret_error)
+static kmr_err publish(struct session *session)
 {
     const struct kmr_ctl_nvram *nvram = session->nvram;
     g_autofree char *image = NULL, *digest = NULL, *error = NULL;
-    int err = kmr_ctl_nvram_file_read(nvram->path, &image, &error);
+    int err = CATCH(&error, kmr_ctl_nvram_file_read(nvram->path, &image));
     json_t *label;
 
     /* libvirt creates the file at the first boot. A later loss is no change. */
     if (err && (err != -ENOENT || !session->boots)) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error);
+        return kmr_ctl_fail(err, "%s", error);
     }
     digest = image ? kmr_ctl_nvram_file_digest(image) : g_strdup("");
     label = next_label(session, nvram->node);
@@ -247,7 +236,7 @@ static int publish(struct session *session, char **ret_error)
     json_object_set_new(label, "shared",
                         json_boolean(
                             kmr_ctl_nvram_file_is_shared(nvram->path)));
-    return store(session, label, image ? image : "", ret_error);
+    return store(session, label, image ? image : "");
 }
 
 static bool is_superseded(const struct session *session)
@@ -256,8 +245,7 @@ static bool is_superseded(const struct session *session)
            session->nvram->generation;
 }
 
-int kmr_ctl_nvram_publish(const char *node, const json_t *request,
-                          char **ret_error)
+kmr_err kmr_ctl_nvram_publish(const char *node, const json_t *request)
 {
     const struct kmr_ctl_nvram nvram = {
         kmr_ctl_json_str(request, "vm"),
@@ -267,21 +255,20 @@ int kmr_ctl_nvram_publish(const char *node, const json_t *request,
         kmr_ctl_json_int(request, "generation"),
     };
     SESSION_AUTO struct session session = { .nvram = &nvram, .lock = -1 };
-    int err = begin(&session, ret_error);
+    int err = begin(&session);
 
-    return err || is_superseded(&session) ? err : publish(&session, ret_error);
+    return err || is_superseded(&session) ? err : publish(&session);
 }
 
 /* ---- fetching ---- */
 
 /* Installs the file `path` of `node`, or its copy if `path` is NULL. */
-static int install(const struct kmr_ctl_nvram *nvram, const char *node,
-                   const char *path, const char *wanted, char **ret_error)
+static kmr_err install(const struct kmr_ctl_nvram *nvram, const char *node,
+                       const char *path, const char *wanted)
 {
     g_autoptr(GString) image = g_string_new(NULL);
     g_autofree char *old = NULL, *digest = NULL, *kept = NULL;
     json_auto_t *reply = NULL;
-    int err;
 
     do {
         json_auto_t *request =
@@ -289,9 +276,7 @@ static int install(const struct kmr_ctl_nvram *nvram, const char *node,
                       "path", path, "offset", (json_int_t)image->len);
 
         json_decref(reply);
-        if ((err = ask(node, request, &reply, ret_error))) {
-            return err;
-        }
+        TRY(ask(node, request, &reply));
         g_string_append(image, kmr_ctl_json_str(reply, "piece"));
     } while (*kmr_ctl_json_str(reply, "piece") &&
              image->len < KMR_CTL_NVRAM_MAX_IMAGE &&
@@ -299,26 +284,22 @@ static int install(const struct kmr_ctl_nvram *nvram, const char *node,
     digest = kmr_ctl_nvram_file_digest(image->str);
     wanted = wanted ? wanted : kmr_ctl_json_str(reply, "digest");
     if (strcmp(digest, wanted) != 0) {
-        return kmr_ctl_error_set(ret_error, -EIO,
-                                 "those from %s have the wrong digest", node);
+        return kmr_ctl_fail(-EIO, "those from %s have the wrong digest", node);
     }
-    if (kmr_ctl_nvram_file_read(nvram->path, &old, NULL) == 0) {
+    if (QUIETLY(kmr_ctl_nvram_file_read(nvram->path, &old)) == 0) {
         if (strcmp(old, image->str) == 0) {
             return 0;
         }
         kept =
             g_strdup_printf(KMR_CTL_NVRAM_COPY_DIR "/%s.nvram.old", nvram->vm);
-        if ((err = kmr_ctl_nvram_file_write(kept, old, ret_error))) {
-            return err;
-        }
+        TRY(kmr_ctl_nvram_file_write(kept, old));
     }
     /* A missing directory is not the missing original that callers expect. */
-    return kmr_ctl_nvram_file_write(nvram->path, image->str, ret_error) ? -EIO
-                                                                        : 0;
+    return kmr_ctl_nvram_file_write(nvram->path, image->str) ? -EIO : 0;
 }
 
 /* Without a known owner, the hosts must have at most one version. */
-static int fetch_only_version(const struct session *session, char **ret_error)
+static kmr_err fetch_only_version(const struct session *session)
 {
     const struct kmr_ctl_nvram *nvram = session->nvram;
     json_auto_t *request = json_pack("{s:s, s:s, s:s}", "op", "survey", "vm",
@@ -326,23 +307,19 @@ static int fetch_only_version(const struct session *session, char **ret_error)
     json_auto_t *hosts = NULL, *replies = NULL;
     const char *node, *holder = NULL, *found = NULL, *absent = NULL;
     json_t *unused;
-    int err;
 
-    if ((err = kmr_ctl_nodes_hosts(nvram->vm, &hosts, ret_error)) ||
-        (err = ask_all(session, request, &replies, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_nodes_hosts(nvram->vm, &hosts));
+    TRY(ask_all(session, request, &replies));
     json_object_foreach(hosts, node, unused) {
         const json_t *reply = json_object_get(replies, node);
         const char *digest = kmr_ctl_json_str(reply, "digest");
 
         if (json_object_get(reply, "error")) {
-            return kmr_ctl_error_set(ret_error, -EIO, "%s",
-                                     kmr_ctl_json_str(reply, "error"));
+            return kmr_ctl_fail(-EIO, "%s", kmr_ctl_json_str(reply, "error"));
         }
         if (*digest && found && strcmp(digest, found) != 0) {
-            return kmr_ctl_error_set(
-                ret_error, -ESTALE,
+            return kmr_ctl_fail(
+                -ESTALE,
                 "%s and %s have different ones; keep %s only where the guest "
                 "ran last",
                 holder, node, nvram->path);
@@ -352,15 +329,15 @@ static int fetch_only_version(const struct session *session, char **ret_error)
         found = *digest ? digest : found;
     }
     if (!found && absent) {
-        return kmr_ctl_error_set(ret_error, -EHOSTDOWN,
-                                 "%s may have them; start or upgrade it, or "
-                                 "see: kemarictl force-boot %s",
-                                 absent, nvram->vm);
+        return kmr_ctl_fail(-EHOSTDOWN,
+                            "%s may have them; start or upgrade it, or "
+                            "see: kemarictl force-boot %s",
+                            absent, nvram->vm);
     }
-    return found ? install(nvram, holder, nvram->path, found, ret_error) : 0;
+    return found ? install(nvram, holder, nvram->path, found) : 0;
 }
 
-static int fetch(const struct session *session, char **ret_error)
+static kmr_err fetch(const struct session *session)
 {
     const struct kmr_ctl_nvram *nvram = session->nvram;
     const json_t *label = session->label;
@@ -375,11 +352,12 @@ static int fetch(const struct session *session, char **ret_error)
         /* An administrator may have changed the definition, or made a file. */
         bool renamed = strcmp(owner, nvram->node) == 0 &&
                        g_file_test(nvram->path, G_FILE_TEST_EXISTS);
-        int err = install(nvram, owner, path && !renamed ? path : nvram->path,
-                          NULL, &error);
+        int err =
+            CATCH(&error, install(nvram, owner,
+                                  path && !renamed ? path : nvram->path, NULL));
 
         if (err != -ENOENT) {
-            return err ? kmr_ctl_error_set(ret_error, err, "%s", error) : 0;
+            return err ? kmr_ctl_fail(err, "%s", error) : 0;
         }
     }
     if (!json_is_false(json_object_get(label, "shared")) &&
@@ -387,34 +365,31 @@ static int fetch(const struct session *session, char **ret_error)
         return 0;
     }
     if (digest) {
-        return *digest
-                   ? install(nvram, session->keeper, NULL, digest, ret_error)
-                   : 0;
+        return *digest ? install(nvram, session->keeper, NULL, digest) : 0;
     }
     if (*owner && !online) {
-        return kmr_ctl_error_set(ret_error, -EHOSTDOWN,
-                                 "only %s has them; start or upgrade it, or "
-                                 "see: kemarictl force-boot %s",
-                                 owner, nvram->vm);
+        return kmr_ctl_fail(-EHOSTDOWN,
+                            "only %s has them; start or upgrade it, or "
+                            "see: kemarictl force-boot %s",
+                            owner, nvram->vm);
     }
-    return fetch_only_version(session, ret_error);
+    return fetch_only_version(session);
 }
 
-static int explain(const struct kmr_ctl_nvram *nvram, int err, char **error)
+static kmr_err explain(const struct kmr_ctl_nvram *nvram, int err)
 {
-    return kmr_ctl_error_prefix(error, err,
-                                "%s lacks the UEFI variables of %s: ",
+    return kmr_ctl_error_prefix(err, "%s lacks the UEFI variables of %s: ",
                                 nvram->node, nvram->vm);
 }
 
-static int boot(const struct kmr_ctl_nvram *nvram, const char *previous,
-                bool forced, char **ret_error)
+static kmr_err boot(const struct kmr_ctl_nvram *nvram, const char *previous,
+                    bool forced)
 {
     SESSION_AUTO struct session session = { .nvram = nvram,
                                             .boots = true,
                                             .lock = -1 };
     g_autofree char *error = NULL;
-    int err = begin(&session, ret_error);
+    int err = begin(&session);
 
     previous = session.reused && !session.label ? "" : previous;
     /*
@@ -425,20 +400,17 @@ static int boot(const struct kmr_ctl_nvram *nvram, const char *previous,
         (!session.label ||
          (*previous && !json_object_get(json_object_get(session.label, "nodes"),
                                         previous)))) {
-        err = store(&session, next_label(&session, previous), "", ret_error);
+        err = store(&session, next_label(&session, previous), "");
     }
     /* A guest that is being adopted ran last on this node. */
     if (!err && !kmr_ctl_transfer_is_active(nvram->vm) &&
-        (err = fetch(&session, &error))) {
-        err = forced && err == -EHOSTDOWN
-                  ? 0
-                  : kmr_ctl_error_set(ret_error, err, "%s", error);
+        (err = CATCH(&error, fetch(&session)))) {
+        err = forced && err == -EHOSTDOWN ? 0 : kmr_ctl_fail(err, "%s", error);
     }
-    return explain(nvram, err ? err : publish(&session, ret_error), ret_error);
+    return explain(nvram, err ? err : publish(&session));
 }
 
-int kmr_ctl_nvram_boot(const char *node, const json_t *request,
-                       char **ret_error)
+kmr_err kmr_ctl_nvram_boot(const char *node, const json_t *request)
 {
     const char *vm = kmr_ctl_json_str(request, "vm");
     const char *xml = kmr_ctl_json_str(request, "xml");
@@ -448,7 +420,7 @@ int kmr_ctl_nvram_boot(const char *node, const json_t *request,
     int err = kmr_domxml_read_text(xml, strlen(xml), vm, &dom, &error);
 
     if (err) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error.text);
+        return kmr_ctl_fail(err, "%s", error.text);
     }
     if ((path = kmr_ctl_replica_images_nvram(dom))) {
         const struct kmr_ctl_nvram nvram = {
@@ -460,7 +432,7 @@ int kmr_ctl_nvram_boot(const char *node, const json_t *request,
         };
 
         err = boot(&nvram, kmr_ctl_json_str(request, "previous"),
-                   kmr_ctl_json_bool(request, "forced"), ret_error);
+                   kmr_ctl_json_bool(request, "forced"));
     }
     kmr_domxml_free(dom);
     return err;
@@ -468,26 +440,24 @@ int kmr_ctl_nvram_boot(const char *node, const json_t *request,
 
 /* ---- stopped VMs ---- */
 
-static int update(const struct kmr_ctl_nvram *nvram, bool fetches,
-                  char **ret_error)
+static kmr_err update(const struct kmr_ctl_nvram *nvram, bool fetches)
 {
     SESSION_AUTO struct session session = { .nvram = nvram, .lock = -1 };
-    int err = begin(&session, ret_error);
+    int err = begin(&session);
 
     if (!err && is_superseded(&session)) {
-        err = kmr_ctl_error_set(ret_error, -EAGAIN, "it was started meanwhile");
+        err = kmr_ctl_fail(-EAGAIN, "it was started meanwhile");
     }
     if (!err && fetches) {
-        err = fetch(&session, ret_error);
+        err = fetch(&session);
     }
     if (!err && g_file_test(nvram->path, G_FILE_TEST_EXISTS)) {
-        err = publish(&session, ret_error);
+        err = publish(&session);
     }
-    return fetches ? explain(nvram, err, ret_error) : err;
+    return fetches ? explain(nvram, err) : err;
 }
 
-static int update_stopped(const struct kmr_ctl_vm *vm, bool fetches,
-                          char **ret_error)
+static kmr_err update_stopped(const struct kmr_ctl_vm *vm, bool fetches)
 {
     const struct kmr_ctl_definition *definition = vm->definition;
     g_autofree char *path = NULL;
@@ -504,18 +474,18 @@ static int update_stopped(const struct kmr_ctl_vm *vm, bool fetches,
         const struct kmr_ctl_nvram nvram = { vm->name, kmr_domxml_uuid(dom),
                                              vm->node, path, vm->generation };
 
-        err = update(&nvram, fetches, ret_error);
+        err = update(&nvram, fetches);
     }
     kmr_domxml_free(dom);
     return err;
 }
 
-int kmr_ctl_nvram_fetch(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_nvram_fetch(const struct kmr_ctl_vm *vm)
 {
-    return update_stopped(vm, true, ret_error);
+    return update_stopped(vm, true);
 }
 
-int kmr_ctl_nvram_replaced(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_nvram_replaced(const struct kmr_ctl_vm *vm)
 {
-    return update_stopped(vm, false, ret_error);
+    return update_stopped(vm, false);
 }

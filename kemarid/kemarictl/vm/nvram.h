@@ -23,17 +23,15 @@
  * boot, and publishes it. "previous" is the node of the record's last owner, or
  * "". With "forced", the file stays as it is if the variables are out of reach.
  */
-int kmr_ctl_nvram_publish(const char *node, const json_t *request,
-                          char **ret_error);
-int kmr_ctl_nvram_boot(const char *node, const json_t *request,
-                       char **ret_error);
+kmr_err kmr_ctl_nvram_publish(const char *node, const json_t *request);
+kmr_err kmr_ctl_nvram_boot(const char *node, const json_t *request);
 
 /*
  * These do nothing unless the loaded `vm` is stopped and has such variables.
  * The first fetches them into the local file. The second publishes that file,
  * after it was replaced.
  */
-int kmr_ctl_nvram_fetch(const struct kmr_ctl_vm *vm, char **ret_error);
-int kmr_ctl_nvram_replaced(const struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_nvram_fetch(const struct kmr_ctl_vm *vm);
+kmr_err kmr_ctl_nvram_replaced(const struct kmr_ctl_vm *vm);
 
 #endif

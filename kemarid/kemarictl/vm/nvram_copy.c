@@ -11,11 +11,11 @@
 #include <glib.h>
 
 #include "common/file.h"
-#include "common/format.h"
 #include "core/text.h"
 #include "kemarictl/disk/nvram_file.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/format.h"
 #include "kemarictl/util/json.h"
 
 #define FORMAT_VERSION 1
@@ -35,20 +35,19 @@ bool kmr_ctl_nvram_copy_is_older(const json_t *a, const json_t *b)
 }
 
 /* Gets NULL for a missing or damaged file, which the next copy replaces. */
-static int load(const char *vm, json_t **ret_copy, char **ret_error)
+static kmr_err load(const char *vm, json_t **ret_copy)
 {
     g_autofree char *path = g_strdup_printf(STATE_DIR "/%s.nvram", vm);
 
     *ret_copy = json_load_file(path, 0, NULL);
-    return kmr_format_check_json(path, *ret_copy, FORMAT_VERSION, ret_error);
+    return kmr_ctl_format_check_json(path, *ret_copy, FORMAT_VERSION);
 }
 
-static int survey(const json_t *request, const json_t *copy, json_t *reply,
-                  char **ret_error)
+static kmr_err survey(const json_t *request, const json_t *copy, json_t *reply)
 {
     const char *path = kmr_ctl_json_str(request, "path");
     g_autofree char *image = NULL, *digest = NULL;
-    int err = *path ? kmr_ctl_nvram_file_read(path, &image, ret_error) : 0;
+    int err = *path ? kmr_ctl_nvram_file_read(path, &image) : 0;
 
     if (json_object_get(copy, "label")) {
         json_object_set(reply, "label", json_object_get(copy, "label"));
@@ -60,17 +59,14 @@ static int survey(const json_t *request, const json_t *copy, json_t *reply,
     return err == -ENOENT ? 0 : err;
 }
 
-static int read_piece(const json_t *request, const json_t *copy, json_t *reply,
-                      char **ret_error)
+static kmr_err read_piece(const json_t *request, const json_t *copy,
+                          json_t *reply)
 {
     const char *path = kmr_ctl_json_str(request, "path");
     size_t offset = (size_t)kmr_ctl_json_int(request, "offset"), size;
     g_autofree char *image = NULL, *digest = NULL;
-    int err = *path ? kmr_ctl_nvram_file_read(path, &image, ret_error) : 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(*path ? kmr_ctl_nvram_file_read(path, &image) : 0);
     image = image ? image : g_strdup(kmr_ctl_json_str(copy, "image"));
     size = strlen(image);
     offset = MIN(offset, size);
@@ -83,14 +79,14 @@ static int read_piece(const json_t *request, const json_t *copy, json_t *reply,
     return 0;
 }
 
-static int write_file(const char *name, const char *text, char **ret_error)
+static kmr_err write_file(const char *name, const char *text)
 {
     int err = kmr_file_replace_secret(STATE_DIR, name, text);
 
-    return err ? kmr_ctl_error_file("write", name, err, ret_error) : 0;
+    return err ? kmr_ctl_error_file("write", name, err) : 0;
 }
 
-static int store(const json_t *request, const json_t *copy, char **ret_error)
+static kmr_err store(const json_t *request, const json_t *copy)
 {
     const char *vm = kmr_ctl_json_str(request, "vm");
     json_t *label = json_object_get(request, "label");
@@ -107,15 +103,15 @@ static int store(const json_t *request, const json_t *copy, char **ret_error)
     image =
         g_strconcat(head ? head : "", kmr_ctl_json_str(request, "piece"), NULL);
     if (strlen(image) > KMR_CTL_NVRAM_MAX_IMAGE) {
-        return kmr_ctl_error_file("write", part, -EFBIG, ret_error);
+        return kmr_ctl_error_file("write", part, -EFBIG);
     }
     if (!label) {
-        return write_file(part, image, ret_error);
+        return write_file(part, image);
     }
     unlink(part_path);
     digest = *image ? kmr_ctl_nvram_file_digest(image) : g_strdup("");
     if (!kmr_ctl_json_is(label, "digest", digest)) {
-        return kmr_ctl_error_set(ret_error, -EIO, "the copy is incomplete");
+        return kmr_ctl_fail(-EIO, "the copy is incomplete");
     }
     if (!kmr_ctl_json_bool(request, "force") &&
         kmr_ctl_json_is(old, "uuid", kmr_ctl_json_str(label, "uuid")) &&
@@ -125,32 +121,29 @@ static int store(const json_t *request, const json_t *copy, char **ret_error)
     next = json_pack("{s:i, s:O, s:s}", KMR_FORMAT_KEY, FORMAT_VERSION, "label",
                      label, "image", image);
     text = json_dumps(next, JSON_COMPACT);
-    return write_file(name, text, ret_error);
+    return write_file(name, text);
 }
 
-static int execute(const json_t *request, json_t *reply, char **ret_error)
+static kmr_err execute(const json_t *request, json_t *reply)
 {
     const char *vm = kmr_ctl_json_str(request, "vm");
     bool stores = kmr_ctl_json_is(request, "op", "store");
     KMR_CTL_FD_AUTO int lock =
         open(STATE_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     json_auto_t *copy = NULL;
-    int err;
 
     if (!kmr_text_is_name(vm)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "the request has no VM");
+        return kmr_ctl_fail(-EINVAL, "the request has no VM");
     }
     /* A former owner's last copy may arrive beside its successor's first. */
     if (stores && flock(lock, LOCK_EX) != 0) {
-        return kmr_ctl_error_file("lock", STATE_DIR, -errno, ret_error);
+        return kmr_ctl_error_file("lock", STATE_DIR, -errno);
     }
-    if ((err = load(vm, &copy, ret_error))) {
-        return err;
-    }
-    return stores ? store(request, copy, ret_error)
+    TRY(load(vm, &copy));
+    return stores ? store(request, copy)
            : kmr_ctl_json_is(request, "op", "read")
-               ? read_piece(request, copy, reply, ret_error)
-               : survey(request, copy, reply, ret_error);
+               ? read_piece(request, copy, reply)
+               : survey(request, copy, reply);
 }
 
 json_t *kmr_ctl_nvram_copy_node(const char *node, const json_t *request)
@@ -161,7 +154,7 @@ json_t *kmr_ctl_nvram_copy_node(const char *node, const json_t *request)
 
     if (!json_object_get(request, "node") ||
         kmr_ctl_json_is(request, "node", node)) {
-        err = execute(request, reply, &error);
+        err = CATCH(&error, execute(request, reply));
     }
     out = json_dumps(reply, JSON_COMPACT);
     return json_pack("{s:i, s:s, s:s*}", "code", err, "out", out, "error",

@@ -44,13 +44,13 @@ bool kmr_ctl_on_poweroff_stays_off(const char *xml)
                         ELEMENT "[normalize-space()='destroy']") != NULL;
 }
 
-int kmr_ctl_on_poweroff_request_reboot(const char *vm, char **ret_error)
+kmr_err kmr_ctl_on_poweroff_request_reboot(const char *vm)
 {
     g_autofree char *now_s =
         g_strdup_printf("%" G_GINT64_FORMAT,
                         g_get_real_time() / G_USEC_PER_SEC);
 
-    return kmr_ctl_vm_resource_set_meta(vm, REBOOT, now_s, ret_error);
+    return kmr_ctl_vm_resource_set_meta(vm, REBOOT, now_s);
 }
 
 bool kmr_ctl_on_poweroff_take_reboot(const char *vm)
@@ -61,13 +61,13 @@ bool kmr_ctl_on_poweroff_take_reboot(const char *vm)
     g_autoptr(xmlDoc) doc = NULL;
     g_autofree char *since_s = NULL;
 
-    kmr_ctl_cib_query(path, &doc, NULL);
+    QUIETLY(kmr_ctl_cib_query(path, &doc));
     since_s =
         kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(doc), "nvpair/@value"));
     if (!since_s) {
         return false;
     }
-    kmr_ctl_cib_delete(path, NULL);
+    QUIETLY(kmr_ctl_cib_delete(path));
     return g_ascii_strtoll(since_s, NULL, 10) >
            g_get_real_time() / G_USEC_PER_SEC - REBOOT_VALID_S;
 }

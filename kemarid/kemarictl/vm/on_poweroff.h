@@ -12,6 +12,8 @@
 
 #include <libxml/tree.h>
 
+#include "kemarictl/util/error.h"
+
 /* Sets the `action` of the <domain> `root`. Returns false if it is unknown. */
 bool kmr_ctl_on_poweroff_set(xmlNode *root, const char *action);
 
@@ -23,7 +25,7 @@ bool kmr_ctl_on_poweroff_stays_off(const char *xml);
  * The request is in the CIB, so it outlasts its command and a failover. This
  * blocks, and follows error.h.
  */
-int kmr_ctl_on_poweroff_request_reboot(const char *vm, char **ret_error);
+kmr_err kmr_ctl_on_poweroff_request_reboot(const char *vm);
 
 /* Deletes any such request, and returns true if it was valid. This blocks. */
 bool kmr_ctl_on_poweroff_take_reboot(const char *vm);

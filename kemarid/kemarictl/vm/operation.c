@@ -68,24 +68,21 @@ void kmr_ctl_operation_hold_signals(bool hold)
 
 /* ---- The lock and the view ---- */
 
-int kmr_ctl_operation_refuse(const struct kmr_ctl_operation *op,
-                             char **ret_error)
+kmr_err kmr_ctl_operation_refuse(const struct kmr_ctl_operation *op)
 {
     g_autofree char *text = kmr_ctl_unfinished_describe(&op->vm.unfinished);
 
-    return kmr_ctl_error_set(ret_error, -EBUSY, "%s", text);
+    return kmr_ctl_fail(-EBUSY, "%s", text);
 }
 
 /* A dry run takes no lock, so that it cannot make another command fail. */
-static int take_lock(struct kmr_ctl_operation *op, const char *name,
-                     char **ret_error)
+static kmr_err take_lock(struct kmr_ctl_operation *op, const char *name)
 {
     const struct kmr_ctl_command *command = op->args->command;
 
-    return op->dry_run
-               ? 0
-               : kmr_ctl_lock_acquire(name, command->name, command->waits_for,
-                                      &op->lock, ret_error);
+    return op->dry_run ? 0
+                       : kmr_ctl_lock_acquire(name, command->name,
+                                              command->waits_for, &op->lock);
 }
 
 void kmr_ctl_operation_unlock(struct kmr_ctl_operation *op)
@@ -93,51 +90,43 @@ void kmr_ctl_operation_unlock(struct kmr_ctl_operation *op)
     g_clear_pointer(&op->lock, kmr_ctl_lock_release);
 }
 
-int kmr_ctl_operation_lock(struct kmr_ctl_operation *op, char **ret_error)
+kmr_err kmr_ctl_operation_lock(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_command *command = op->args->command;
     struct kmr_ctl_unfinished *unfinished = &op->vm.unfinished;
-    int err;
 
-    if ((err = take_lock(op, op->vm.name, ret_error)) ||
-        (err = kmr_ctl_vm_load(&op->vm, ret_error))) {
-        return err;
-    }
+    TRY(take_lock(op, op->vm.name));
+    TRY(kmr_ctl_vm_load(&op->vm));
     unfinished->running &= !op->lock;
     if (unfinished->running ||
         unfinished->kind & ~(command->finishes | command->tolerates)) {
-        return kmr_ctl_operation_refuse(op, ret_error);
+        return kmr_ctl_operation_refuse(op);
     }
     /* Another node may have canceled the operation that reserved it. */
     if (op->lock && !unfinished->kind) {
         kmr_ctl_undo_space_free(op->vm.name);
     }
     op->resuming = unfinished->kind & command->finishes;
-    return kmr_ctl_vm_require(&op->vm, command->needs, ret_error);
+    return kmr_ctl_vm_require(&op->vm, command->needs);
 }
 
-static int prepare(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err prepare(struct kmr_ctl_operation *op)
 {
     const char *name = op->vm.name;
-    int err;
 
     if (!name) {
-        return op->locking == KMR_CTL_LOCK_CLUSTER
-                   ? take_lock(op, CLUSTER_LOCK, ret_error)
-                   : 0;
+        return op->locking == KMR_CTL_LOCK_CLUSTER ? take_lock(op, CLUSTER_LOCK)
+                                                   : 0;
     }
     /* The name becomes part of XPaths, IDs and paths. */
     if (!kmr_text_is_name(name) || strlen(name) >= KMR_VM_MAX) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "invalid VM name: %s",
-                                 name);
+        return kmr_ctl_fail(-EINVAL, "invalid VM name: %s", name);
     }
     if (op->locking == KMR_CTL_LOCK_VM) {
-        return kmr_ctl_operation_lock(op, ret_error);
+        return kmr_ctl_operation_lock(op);
     }
-    err = kmr_ctl_vm_refresh(&op->vm, ret_error);
-    return err ? err
-               : kmr_ctl_vm_require(&op->vm, op->args->command->needs,
-                                    ret_error);
+    TRY(kmr_ctl_vm_refresh(&op->vm));
+    return kmr_ctl_vm_require(&op->vm, op->args->command->needs);
 }
 
 /* ---- The consent ---- */
@@ -182,7 +171,7 @@ static bool exceeds(const char *preview, const char *earlier)
 }
 
 /* Remembers a preview, and fails if the user has yet to accept it. */
-static int check_consent(const struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_consent(const struct kmr_ctl_operation *op)
 {
     g_autofree char *path = g_strdup_printf(PREVIEW_FILE, op->vm.name);
     g_autofree char *earlier = NULL;
@@ -204,8 +193,8 @@ static int check_consent(const struct kmr_ctl_operation *op, char **ret_error)
                              NULL);
     return op->dry_run
                ? 0
-               : kmr_ctl_error_set(
-                     ret_error, -ECANCELED, "nothing was changed%s",
+               : kmr_ctl_fail(
+                     -ECANCELED, "nothing was changed%s",
                      changed ? ", because the last preview did not list all of "
                                "this; to accept it, repeat the command"
                              : "; to proceed, add --accept-data-loss");
@@ -213,114 +202,100 @@ static int check_consent(const struct kmr_ctl_operation *op, char **ret_error)
 
 /* ---- The phases ---- */
 
-static int call(kmr_ctl_phase *phase, struct kmr_ctl_operation *op,
-                char **ret_error)
+static kmr_err call(kmr_ctl_phase *phase, struct kmr_ctl_operation *op)
 {
-    return phase ? phase(op, ret_error) : 0;
+    return phase ? phase(op) : 0;
 }
 
-static int check_node(const struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err check_node(const struct kmr_ctl_operation *op)
 {
-    return op->needs_node
-               ? kmr_ctl_drained_check(op->vm.name, op->vm.node, ret_error)
-               : 0;
+    return op->needs_node ? kmr_ctl_drained_check(op->vm.name, op->vm.node) : 0;
 }
 
-static int forget(const struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err forget(const struct kmr_ctl_operation *op)
 {
     kmr_ctl_undo_space_free(op->vm.name);
-    return kmr_ctl_unfinished_forget(op->vm.name, ret_error);
+    return kmr_ctl_unfinished_forget(op->vm.name);
 }
 
-int kmr_ctl_operation_boot(struct kmr_ctl_operation *op, char **ret_error)
+kmr_err kmr_ctl_operation_boot(struct kmr_ctl_operation *op)
 {
-    int err;
-
-    if ((err = kmr_ctl_vm_resource_enable(op->vm.name, true, ret_error)) ||
-        (err = forget(op, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_resource_enable(op->vm.name, true));
+    TRY(forget(op));
     op->record.kind = 0;
     set_last_words(NULL);
     kmr_ctl_operation_hold_signals(false);
-    return kmr_ctl_vm_start(&op->vm, ret_error);
+    return kmr_ctl_vm_start(&op->vm);
 }
 
-int kmr_ctl_operation_watch_guests(struct kmr_ctl_operation *op,
-                                   char **ret_error)
+kmr_err kmr_ctl_operation_watch_guests(struct kmr_ctl_operation *op)
 {
     json_decref(op->guests);
-    return kmr_ctl_uptime_begin(op->vm.name, &op->guests, ret_error);
+    return kmr_ctl_uptime_begin(op->vm.name, &op->guests);
 }
 
-/* Prints the failure in `error`, goes back, and replaces it by the outcome. */
-static int undo(struct kmr_ctl_operation *op, char **error)
+/* Prints the last error, goes back, and replaces it by the outcome. */
+static kmr_err undo(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_command *command = op->args->command;
     int err;
 
-    fprintf(stderr, "%s\nUndoing the %s of %s\n", *error, command->name,
-            op->vm.name);
-    g_clear_pointer(error, g_free);
-    if ((err = command->undo(op, error))) {
-        return kmr_ctl_error_prefix(error, err, "the undo has failed: ");
+    fprintf(stderr, "%s\nUndoing the %s of %s\n", kmr_ctl_last_error(),
+            command->name, op->vm.name);
+    if ((err = command->undo(op))) {
+        return kmr_ctl_error_prefix(err, "the undo has failed: ");
     }
     op->unfinished = false;
-    return kmr_ctl_error_set(error, -ECANCELED,
-                             "the %s of %s has failed, and was undone",
-                             command->name, op->vm.name);
+    return kmr_ctl_fail(-ECANCELED, "the %s of %s has failed, and was undone",
+                        command->name, op->vm.name);
 }
 
-/* Deletes the record after a failure, or else adds its advice to `error`. */
-static void end_failed(struct kmr_ctl_operation *op, char **error)
+/* Deletes the record after a failure, or else adds its advice to `err`. */
+static kmr_err end_failed(struct kmr_ctl_operation *op, int err)
 {
     struct kmr_ctl_unfinished left = op->record;
-    g_autofree char *cause = NULL, *advice = NULL;
+    g_autofree char *advice = NULL;
 
-    if (kmr_ctl_unfinished_get(op->vm.name, &left, NULL) == 0 &&
-        !left.enforced && !op->unfinished && forget(op, NULL) == 0) {
-        return;
+    if (QUIETLY(kmr_ctl_unfinished_get(op->vm.name, &left)) == 0 &&
+        !left.enforced && !op->unfinished && QUIETLY(forget(op)) == 0) {
+        return err;
     }
     left.running = false;
     advice = kmr_ctl_unfinished_describe(&left);
-    cause = *error;
-    *error = g_strdup_printf("%s\nkemarictl: %s", cause, advice);
+    return kmr_ctl_fail(err, "%s\nkemarictl: %s", kmr_ctl_last_error(), advice);
 }
 
-static int apply(struct kmr_ctl_operation *op, char **ret_error)
+static kmr_err apply(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_command *command = op->args->command;
     struct kmr_ctl_unfinished *record = &op->record;
     int err;
 
-    if (command->moves_guests &&
-        (err = kmr_ctl_operation_watch_guests(op, ret_error))) {
+    if (command->moves_guests && (err = kmr_ctl_operation_watch_guests(op))) {
         return err;
     }
     if (record->kind) {
         g_strlcpy(record->vm, op->vm.name, sizeof(record->vm));
         g_strlcpy(record->node, op->vm.node, sizeof(record->node));
         g_strlcpy(record->command, command->name, sizeof(record->command));
-        if ((err = kmr_ctl_unfinished_record(record, ret_error))) {
-            return err;
-        }
+        TRY(kmr_ctl_unfinished_record(record));
         set_last_words(record);
     }
     /* A drain that begins from now on finds the record. */
-    if ((err = check_node(op, ret_error))) {
+    if ((err = check_node(op))) {
         op->unfinished = op->resuming;
     } else {
         err = call(op->resuming && command->resume ? command->resume
                                                    : command->run,
-                   op, ret_error);
+                   op);
     }
     if (err && op->wants_undo) {
-        err = undo(op, ret_error);
+        err = undo(op);
     }
     if (!err && (record->kind || op->resuming)) {
-        err = forget(op, ret_error);
+        err = forget(op);
     } else if (record->kind) {
-        end_failed(op, ret_error);
+        err = end_failed(op, err);
     }
     set_last_words(NULL);
     return err;
@@ -334,22 +309,21 @@ static int exit_status(int err)
 }
 
 /* Returns the exit status. */
-static int run_phases(struct kmr_ctl_operation *op, char **ret_error)
+static int run_phases(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_command *command = op->args->command;
-    int err = call(command->parse, op, ret_error);
+    int err = call(command->parse, op);
 
     if (err) {
         return err == -EINVAL ? KMR_CTL_USAGE : exit_status(err);
     }
     signal(SIGHUP, SIG_IGN);
     signal(SIGPIPE, SIG_IGN);
-    if ((err = prepare(op, ret_error)) ||
-        (err = call(command->check, op, ret_error)) ||
-        (err = check_node(op, ret_error))) {
+    if ((err = prepare(op)) || (err = call(command->check, op)) ||
+        (err = check_node(op))) {
         return exit_status(err);
     }
-    if (command->destructive && check_consent(op, ret_error) != 0) {
+    if (command->destructive && check_consent(op) != 0) {
         return KMR_CTL_USAGE;
     }
     if (op->dry_run) {
@@ -357,7 +331,7 @@ static int run_phases(struct kmr_ctl_operation *op, char **ret_error)
         return KMR_CTL_SUCCESS;
     }
     kmr_ctl_command_log_begin(op->args, op->vm.name);
-    return exit_status(apply(op, ret_error));
+    return exit_status(apply(op));
 }
 
 static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
@@ -380,17 +354,17 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
 
     setlinebuf(stdout);
     g_strlcpy(op.record.finish, line, sizeof(op.record.finish));
-    status = run_phases(&op, &error);
+    status = CATCH(&error, run_phases(&op));
     kmr_ctl_cleanup_run();
     /* If no standby comes, another command may have to undo the change. */
     kmr_ctl_operation_unlock(&op);
     if (status == KMR_CTL_SUCCESS && op.await_protection) {
         signal(SIGHUP, SIG_DFL);
         kmr_ctl_operation_hold_signals(false);
-        status = exit_status(kmr_ctl_protection_wait(&op.vm, &error));
+        status = exit_status(CATCH(&error, kmr_ctl_protection_wait(&op.vm)));
     }
     if (status == KMR_CTL_SUCCESS) {
-        status = exit_status(kmr_ctl_uptime_check(op.guests, &error));
+        status = exit_status(CATCH(&error, kmr_ctl_uptime_check(op.guests)));
         op.halt |= status != KMR_CTL_SUCCESS;
     }
     json_decref(op.guests);
@@ -414,21 +388,18 @@ int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm)
 }
 
 /* Appends the VMs that the command selects now, unless `names` has them. */
-static int select_more(const struct kmr_ctl_args *args, json_t *names,
-                       char **ret_error)
+static kmr_err select_more(const struct kmr_ctl_args *args, json_t *names)
 {
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
-    int err = kmr_ctl_client_get_status(NULL, &status, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_client_get_status(NULL, &status));
     KMR_INFO_EACH(pair, status->pairs) {
         json_auto_t *name = json_string(pair->name);
         KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = pair->name };
 
         if (!err && !kmr_ctl_json_contains(names, name) &&
-            !(err = kmr_ctl_vm_refresh(&vm, ret_error)) &&
+            !(err = kmr_ctl_vm_refresh(&vm)) &&
             args->command->selects(args, &vm)) {
             json_array_append(names, name);
         }
@@ -445,7 +416,7 @@ static int run_all(const struct kmr_ctl_args *args)
 {
     json_auto_t *names = json_array();
     g_autofree char *error = NULL;
-    int err = select_more(args, names, &error), worst = KMR_CTL_SUCCESS;
+    int err = CATCH(&error, select_more(args, names)), worst = KMR_CTL_SUCCESS;
     bool halt = false;
 
     for (size_t i = 0; !err && i < json_array_size(names); i++) {
@@ -459,7 +430,7 @@ static int run_all(const struct kmr_ctl_args *args)
             worst = MAX(worst, status);
         }
         if (i + 1 == json_array_size(names)) {
-            err = select_more(args, names, &error);
+            err = CATCH(&error, select_more(args, names));
         }
     }
     /* A cron job would mail this line from each idle node. */

@@ -78,7 +78,7 @@ void kmr_ctl_operation_asks_for(const struct kmr_ctl_args *args,
 /*
  * Does steps 2 and 3 for an operation that needs the VM's lock only at times.
  */
-int kmr_ctl_operation_lock(struct kmr_ctl_operation *op, char **ret_error);
+kmr_err kmr_ctl_operation_lock(struct kmr_ctl_operation *op);
 
 /* Releases any lock. */
 void kmr_ctl_operation_unlock(struct kmr_ctl_operation *op);
@@ -87,15 +87,13 @@ void kmr_ctl_operation_unlock(struct kmr_ctl_operation *op);
  * Ends `run` with kmr_ctl_vm_start(). The record is deleted before the wait, so
  * that nobody is told to repeat the operation on the new guest.
  */
-int kmr_ctl_operation_boot(struct kmr_ctl_operation *op, char **ret_error);
+kmr_err kmr_ctl_operation_boot(struct kmr_ctl_operation *op);
 
 /* Makes step 8 consider only what happens to the guests from now on. */
-int kmr_ctl_operation_watch_guests(struct kmr_ctl_operation *op,
-                                   char **ret_error);
+kmr_err kmr_ctl_operation_watch_guests(struct kmr_ctl_operation *op);
 
 /* Returns the error that refuses `op` because of `vm.unfinished`. */
-int kmr_ctl_operation_refuse(const struct kmr_ctl_operation *op,
-                             char **ret_error);
+kmr_err kmr_ctl_operation_refuse(const struct kmr_ctl_operation *op);
 
 /*
  * Defers SIGINT and SIGTERM until the end of step 7's unlock, or lets them

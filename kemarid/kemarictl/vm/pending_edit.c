@@ -70,30 +70,26 @@ static void add_names(GString *words, const GPtrArray *parts, GPtrArray *others)
 }
 
 /* Gets the attribute's value to g_free(), or NULL. */
-static int read_attribute(const char *vm, char **ret_value, char **ret_error)
+static kmr_err read_attribute(const char *vm, char **ret_value)
 {
     g_autofree char *path = g_strdup_printf(NVPAIR, vm);
     g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_cib_query(path, &doc, ret_error);
+    int err = kmr_ctl_cib_query(path, &doc);
 
     *ret_value =
         kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(doc), "nvpair/@value"));
     return err;
 }
 
-int kmr_ctl_pending_edit_note(const char *vm, const char *old_xml,
-                              const char *new_xml, bool *ret_pending,
-                              char **ret_error)
+kmr_err kmr_ctl_pending_edit_note(const char *vm, const char *old_xml,
+                                  const char *new_xml, bool *ret_pending)
 {
     g_autoptr(GPtrArray) old = list_parts(old_xml), new = list_parts(new_xml);
     g_autofree char *before = digest_of(old), *after = digest_of(new);
     g_autofree char *noted = NULL;
     g_autoptr(GString) value = NULL;
-    int err = read_attribute(vm, &noted, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(read_attribute(vm, &noted));
     /* After an edit was taken back, its names no longer apply. */
     value = g_string_new(noted && !g_str_has_prefix(noted, before) ? noted
                                                                    : before);
@@ -103,7 +99,7 @@ int kmr_ctl_pending_edit_note(const char *vm, const char *old_xml,
     }
     add_names(value, new, old);
     add_names(value, old, new);
-    return kmr_ctl_vm_resource_set_meta(vm, ATTRIBUTE, value->str, ret_error);
+    return kmr_ctl_vm_resource_set_meta(vm, ATTRIBUTE, value->str);
 }
 
 char *kmr_ctl_pending_edit_find(const xmlNode *config, const char *vm)
@@ -136,7 +132,7 @@ void kmr_ctl_pending_edit_clear(const char *vm)
     g_autofree char *path = g_strdup_printf(NVPAIR, vm);
     g_autofree char *noted = NULL;
 
-    if (read_attribute(vm, &noted, NULL) == 0 && noted) {
-        kmr_ctl_cib_delete(path, NULL);
+    if (QUIETLY(read_attribute(vm, &noted)) == 0 && noted) {
+        QUIETLY(kmr_ctl_cib_delete(path));
     }
 }

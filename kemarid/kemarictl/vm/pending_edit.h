@@ -13,13 +13,14 @@
 
 #include <libxml/tree.h>
 
+#include "kemarictl/util/error.h"
+
 /*
  * Notes that `new_xml` is about to replace `old_xml` under a running guest.
  * Gets whether the guest will differ from it. It blocks, and follows error.h.
  */
-int kmr_ctl_pending_edit_note(const char *vm, const char *old_xml,
-                              const char *new_xml, bool *ret_pending,
-                              char **ret_error);
+kmr_err kmr_ctl_pending_edit_note(const char *vm, const char *old_xml,
+                                  const char *new_xml, bool *ret_pending);
 
 /*
  * Returns the elements that wait for a boot, such as "memory, vcpu", to

@@ -5,8 +5,8 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/vm/constraints.h"
 
-int kmr_ctl_placeholder_start(struct kmr_ctl_cib *cib, const char *vm,
-                              const char *node, bool running, char **ret_error)
+kmr_err kmr_ctl_placeholder_start(struct kmr_ctl_cib *cib, const char *vm,
+                                  const char *node, bool running)
 {
     g_autofree char *id = g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm);
     g_autofree char *pin = g_strconcat(id, "-pin", NULL);
@@ -19,10 +19,10 @@ int kmr_ctl_placeholder_start(struct kmr_ctl_cib *cib, const char *vm,
     kmr_ctl_cib_set_meta(dummy, "target-role", running ? "Started" : "Stopped");
     kmr_ctl_constraints_pin(cib->config, pin, id, node);
     kmr_ctl_constraints_opt_in(cib->config, id, node);
-    err = kmr_ctl_cib_commit(cib, ret_error);
+    err = kmr_ctl_cib_commit(cib);
     return err || !running
                ? err
-               : kmr_ctl_cib_wait("start", id, ret_error,
+               : kmr_ctl_cib_wait("start", id,
                                   "status/node_state[@crmd='online']//"
                                   "lrm_resource[@id='%s']/*[@operation='start']"
                                   "[@op-status=0][@rc-code=0]",

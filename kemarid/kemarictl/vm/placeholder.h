@@ -9,6 +9,7 @@
 
 #include <stdbool.h>
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/cib.h"
 
 /* These formats take the VM's name. The second yields an XPath. */
@@ -20,8 +21,8 @@
  * Adds the placeholder on `node`, and commits `cib`. If the guest is `running`,
  * this waits for the placeholder's start. It follows error.h.
  */
-int kmr_ctl_placeholder_start(struct kmr_ctl_cib *cib, const char *vm,
-                              const char *node, bool running, char **ret_error);
+kmr_err kmr_ctl_placeholder_start(struct kmr_ctl_cib *cib, const char *vm,
+                                  const char *node, bool running);
 
 /* Gives its constraints to the resource `heir`, and deletes it in `config`. */
 void kmr_ctl_placeholder_end(xmlNode *config, const char *vm, const char *heir);

@@ -24,22 +24,22 @@
 /* ---- Checks ---- */
 
 /* The advice keeps the storage mode, and boots from a current replica. */
-static int advise_resource(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err advise_resource(const struct kmr_ctl_vm *vm)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     const char *name = vm->name, *origin = "";
     const char *disks = vm->pair->reserved ? " disks=reserved" : "";
 
-    if (kmr_ctl_definition_load(name, &definition, NULL) == 0) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "%s has no resource; run: kemarictl start %s",
-                                 name, name);
+    if (QUIETLY(kmr_ctl_definition_load(name, &definition)) == 0) {
+        return kmr_ctl_fail(-ENOENT,
+                            "%s has no resource; run: kemarictl start %s", name,
+                            name);
     }
     if (!vm->pair->present) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "no such VM: %s; see: kemarictl status --all, "
-                                 "or kemarictl adopt --help",
-                                 name);
+        return kmr_ctl_fail(-ENOENT,
+                            "no such VM: %s; see: kemarictl status --all, "
+                            "or kemarictl adopt --help",
+                            name);
     }
     for (unsigned i = 0; i < vm->replica_count; i++) {
         if (vm->replicas[i].current) {
@@ -47,43 +47,41 @@ static int advise_resource(const struct kmr_ctl_vm *vm, char **ret_error)
             origin = vm->replicas[i].node;
         }
     }
-    return kmr_ctl_error_set(
-        ret_error, -ENOENT,
+    return kmr_ctl_fail(
+        -ENOENT,
         "%s has no resource; run: pcs resource create %s ocf:kemari:vm "
         "config=/etc/kemari/%s.xml%s%s promotable " KMR_CTL_META,
         name, name, name, disks, origin);
 }
 
-int kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm,
-                                      char **ret_error)
+kmr_err kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm)
 {
     const char *name = vm->name;
     const struct kmr_info_pair unknown = { .name = name, .resource = "" };
 
     switch (kmr_ctl_pacemaker_target(vm->pair->present ? vm->pair : &unknown)) {
     case KMR_CTL_TARGET_NONE:
-        return advise_resource(vm, ret_error);
+        return advise_resource(vm);
     case KMR_CTL_TARGET_STOPPED:
-        return kmr_ctl_error_set(ret_error, -ESRCH,
-                                 "%s is disabled; run: kemarictl start %s",
-                                 name, name);
+        return kmr_ctl_fail(-ESRCH, "%s is disabled; run: kemarictl start %s",
+                            name, name);
     case KMR_CTL_TARGET_NONPROMOTABLE:
-        return kmr_ctl_error_set(
-            ret_error, -ENOTSUP,
+        return kmr_ctl_fail(
+            -ENOTSUP,
             "%s is not a promotable resource; run: kemarictl protect %s", name,
             name);
     case KMR_CTL_TARGET_UNKNOWN:
-        return vm->pair->present ? 0
-                                 : kmr_ctl_error_set(ret_error, -ENOENT,
-                                                     "no such VM: %s", name);
+        return vm->pair->present
+                   ? 0
+                   : kmr_ctl_fail(-ENOENT, "no such VM: %s", name);
     case KMR_CTL_TARGET_PROMOTABLE:
         break;
     }
     return 0;
 }
 
-int kmr_ctl_protection_check_memory(const struct kmr_ctl_vm *vm,
-                                    const char *node, char **ret_error)
+kmr_err kmr_ctl_protection_check_memory(const struct kmr_ctl_vm *vm,
+                                        const char *node)
 {
     json_auto_t *plan =
         kmr_ctl_client_query("rebalance", KMR_CTL_CLIENT_WAIT_MS, NULL);
@@ -93,8 +91,8 @@ int kmr_ctl_protection_check_memory(const struct kmr_ctl_vm *vm,
     long long lacks_mib = kmr_ctl_json_int(load, "used_mib") - limit_mib;
 
     if (limit_mib != 0 && lacks_mib > 0) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOMEM,
+        return kmr_ctl_fail(
+            -ENOMEM,
             "%s lacks %lld MiB of memory for a new standby of %s; "
             "raise vm_memory_mib there, or move a VM away",
             node, lacks_mib, vm->name);
@@ -103,7 +101,7 @@ int kmr_ctl_protection_check_memory(const struct kmr_ctl_vm *vm,
 }
 
 /* A standby that is in sync also needs the guest's storage and network. */
-static int check_usable(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err check_usable(const struct kmr_ctl_vm *vm)
 {
     const char *fault = vm->pair->network.reason;
     const char *storage = vm->pair->standby_storage_fault;
@@ -117,8 +115,8 @@ static int check_usable(const struct kmr_ctl_vm *vm, char **ret_error)
         printf("Warning: %s\n", fault);
         return 0;
     }
-    return *fault ? kmr_ctl_error_set(ret_error, -ENETDOWN,
-                                      "%s is in sync, but %s", vm->name, fault)
+    return *fault ? kmr_ctl_fail(-ENETDOWN, "%s is in sync, but %s", vm->name,
+                                 fault)
                   : 0;
 }
 
@@ -141,7 +139,7 @@ static void print_progress(struct kmr_ctl_wait *wait,
     if (!vm->pair->present) {
         struct kmr_ctl_vm_resource resource = { 0 };
 
-        kmr_ctl_vm_resource_get(vm->name, &resource, NULL);
+        QUIETLY(kmr_ctl_vm_resource_get(vm->name, &resource));
         kmr_ctl_wait_progress(wait, "  stopped: %s",
                               resource.failure[0]
                                   ? resource.failure
@@ -168,40 +166,40 @@ static void print_progress(struct kmr_ctl_wait *wait,
     }
 }
 
-int kmr_ctl_protection_wait(struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_protection_wait(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { 0 };
     int err = 0;
 
     /* The caller may just have enabled the resource. */
     kmr_ctl_pacemaker_refresh(0, PACEMAKER_TIMEOUT_S);
-    while (kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_vm_refresh(vm, ret_error)) && !is_settled(vm)) {
+    while (kmr_ctl_wait_next(&wait) && !(err = kmr_ctl_vm_refresh(vm)) &&
+           !is_settled(vm)) {
         if (!vm->is_protected &&
-            (err = kmr_ctl_protection_check_resource(vm, ret_error))) {
+            (err = kmr_ctl_protection_check_resource(vm))) {
             return err;
         }
         print_progress(&wait, vm);
     }
-    if (!err && !(err = check_usable(vm, ret_error))) {
+    if (!err && !(err = check_usable(vm))) {
         printf("%s is protected: it runs on %s, its standby is on %s\n",
                vm->name, vm->primary, vm->standby);
     }
     return err;
 }
 
-int kmr_ctl_protection_wait_replaced(struct kmr_ctl_vm *vm,
-                                     long long generation, char **ret_error)
+kmr_err kmr_ctl_protection_wait_replaced(struct kmr_ctl_vm *vm,
+                                         long long generation)
 {
     struct kmr_ctl_wait wait = { .interval_ms = 300 };
     uint32_t idle_ms = 0;
 
     while (idle_ms < NO_STANDBY_MS && kmr_ctl_wait_next(&wait)) {
-        bool answers = kmr_ctl_vm_refresh(vm, NULL) == 0;
+        bool answers = QUIETLY(kmr_ctl_vm_refresh(vm)) == 0;
 
         if (answers && is_settled(vm) && vm->generation > generation &&
             *vm->pair->primary.qemu && *vm->pair->standby.qemu) {
-            return check_usable(vm, ret_error);
+            return check_usable(vm);
         }
         print_progress(&wait, vm);
         if (!answers || (!kmr_ctl_pair_status_is(vm->pair, "syncing") &&
@@ -209,8 +207,8 @@ int kmr_ctl_protection_wait_replaced(struct kmr_ctl_vm *vm,
             idle_ms += wait.interval_ms;
         }
     }
-    return kmr_ctl_error_set(
-        ret_error, -ETIMEDOUT,
+    return kmr_ctl_fail(
+        -ETIMEDOUT,
         "gave up waiting for a usable standby of %s; see kemarictl status %s",
         vm->name, vm->name);
 }
@@ -229,50 +227,48 @@ static bool shows_suspension(const struct kmr_ctl_vm *vm, unsigned seconds)
  * Asks for a suspension of `seconds`, or for its end with 0, and waits for the
  * effect. The request is repeated, because the guest may be moving.
  */
-static int set_suspension(struct kmr_ctl_vm *vm, unsigned seconds,
-                          char **ret_error)
+static kmr_err set_suspension(struct kmr_ctl_vm *vm, unsigned seconds)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = SUSPEND_TIMEOUT_MS };
     g_autofree char *duration = g_strdup_printf("%u", seconds);
     int err;
 
     kmr_ctl_wait_restart(&wait);
-    while (
-        !(err = kmr_ctl_client_call(KMR_ARGV("suspend", vm->name, duration),
-                                    KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error)) &&
-        kmr_ctl_wait_next(&wait)) {
-        if (kmr_ctl_vm_refresh(vm, NULL) == 0 &&
+    while (!(err = kmr_ctl_client_call(KMR_ARGV("suspend", vm->name, duration),
+                                       KMR_CTL_CLIENT_WAIT_MS, NULL)) &&
+           kmr_ctl_wait_next(&wait)) {
+        if (QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 &&
             shows_suspension(vm, seconds)) {
             return 0;
         }
         if (kmr_ctl_pair_status_is(vm->pair, "stopped")) {
-            return kmr_ctl_error_set(ret_error, -ESRCH, "%s is not running",
-                                     vm->name);
+            return kmr_ctl_fail(-ESRCH, "%s is not running", vm->name);
         }
     }
-    return err ? err
-               : kmr_ctl_error_set(
-                     ret_error, -ETIMEDOUT,
-                     "%s stays %s; its node may be failing, draining "
-                     "or without a majority; see kemarictl status %s",
-                     vm->name, kmr_ctl_pair_status_state(vm->pair), vm->name);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(-ETIMEDOUT,
+                        "%s stays %s; its node may be failing, draining "
+                        "or without a majority; see kemarictl status %s",
+                        vm->name, kmr_ctl_pair_status_state(vm->pair),
+                        vm->name);
 }
 
-int kmr_ctl_protection_resume(struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_protection_resume(struct kmr_ctl_vm *vm)
 {
-    return set_suspension(vm, 0, ret_error);
+    return set_suspension(vm, 0);
 }
 
-int kmr_ctl_protection_suspend(struct kmr_ctl_vm *vm, unsigned seconds,
-                               char **ret_error)
+kmr_err kmr_ctl_protection_suspend(struct kmr_ctl_vm *vm, unsigned seconds)
 {
     int err;
 
     printf("Suspending the protection of %s\n", vm->name);
-    err = set_suspension(vm, seconds, ret_error);
+    err = set_suspension(vm, seconds);
     /* A request that has failed must not take effect later. */
     if (err) {
-        kmr_ctl_protection_resume(vm, NULL);
+        QUIETLY(kmr_ctl_protection_resume(vm));
     }
     return err;
 }

@@ -72,15 +72,14 @@ static char *path_of(const struct file *file, const char *name)
 }
 
 /* Deletes each file that has all the flags `with`, and none of `without`. */
-static int delete_files(const char *name, unsigned with, unsigned without,
-                        char **ret_error)
+static kmr_err delete_files(const char *name, unsigned with, unsigned without)
 {
     for (size_t i = 0; i < G_N_ELEMENTS(files); i++) {
         g_autofree char *path = path_of(&files[i], name);
 
         if ((files[i].flags & (with | without)) == with && unlink(path) != 0 &&
             errno != ENOENT) {
-            return kmr_ctl_error_file("delete", path, -errno, ret_error);
+            return kmr_ctl_error_file("delete", path, -errno);
         }
     }
     kmr_file_sync(STATE_DIR);
@@ -133,51 +132,48 @@ static bool has_images(const char *vm)
 }
 
 /* Sends "undefine VM" to kemarid, and notes in `result` if that knew the VM. */
-static int tell(const char *vm, const char *first, const char *second,
-                json_t *result, char **ret_error)
+static kmr_err tell(const char *vm, const char *first, const char *second,
+                    json_t *result)
 {
     json_auto_t *reply = NULL;
     int err = kmr_ctl_client_call(KMR_ARGV("undefine", vm, first, second),
-                                  KMR_CTL_CLIENT_WAIT_MS, &reply, ret_error);
+                                  KMR_CTL_CLIENT_WAIT_MS, &reply);
 
     json_object_update(result, reply);
     return err;
 }
 
-static int forget_here(const char *vm, const char *resource, json_t *result,
-                       char **ret_error)
+static kmr_err forget_here(const char *vm, const char *resource, json_t *result)
 {
     bool keep = has_images(vm);
-    int err = tell(vm, keep ? NULL : "--history", NULL, result, ret_error);
+    int err = tell(vm, keep ? NULL : "--history", NULL, result);
 
     if (!err && kmr_text_is_name(resource)) {
-        err = delete_files(resource, RESOURCE, 0, ret_error);
+        err = delete_files(resource, RESOURCE, 0);
     }
-    return err ? err
-               : delete_files(vm, 0, RESOURCE | (keep ? HISTORY : 0),
-                              ret_error);
+    if (err) {
+        return err;
+    }
+    return delete_files(vm, 0, RESOURCE | (keep ? HISTORY : 0));
 }
 
-static int delete_history_here(const char *vm, char **ret_error)
+static kmr_err delete_history_here(const char *vm)
 {
-    int err;
-
     if (!kmr_ctl_records_has_history(vm)) {
         return 0;
     }
-    err = tell(vm, "--dry-run", "--history", NULL, ret_error);
-    return err ? err : delete_files(vm, HISTORY, 0, ret_error);
+    TRY(tell(vm, "--dry-run", "--history", NULL));
+    return delete_files(vm, HISTORY, 0);
 }
 
 /* kemarid inspects the replica when it gets the record, so the files lead. */
-static int rename_here(const char *vm, const char *to, const char *resource,
-                       char **ret_error)
+static kmr_err rename_here(const char *vm, const char *to, const char *resource)
 {
     g_autofree char *copy = g_strconcat("copy=", to, NULL);
     g_autofree char *id = g_strconcat("resource=", resource, NULL);
 
     if (!kmr_text_is_name(to)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "invalid VM name");
+        return kmr_ctl_fail(-EINVAL, "invalid VM name");
     }
     for (size_t i = 0; i < G_N_ELEMENTS(files); i++) {
         g_autofree char *old = path_of(&files[i], vm);
@@ -185,33 +181,31 @@ static int rename_here(const char *vm, const char *to, const char *resource,
 
         if ((files[i].flags & FOLLOWS) && rename(old, new) != 0 &&
             errno != ENOENT) {
-            return kmr_ctl_error_file("rename", old, -errno, ret_error);
+            return kmr_ctl_error_file("rename", old, -errno);
         }
     }
     kmr_file_sync(STATE_DIR);
-    return tell(vm, copy, id, NULL, ret_error);
+    return tell(vm, copy, id, NULL);
 }
 
-static int check_unused_here(const char *vm, json_t *result, char **ret_error)
+static kmr_err check_unused_here(const char *vm, json_t *result)
 {
     struct kmr_ctl_local_domain domain = { 0 };
-    int err = tell(vm, "--dry-run", NULL, result, ret_error);
+    int err = tell(vm, "--dry-run", NULL, result);
 
     if (err > 0 || kmr_ctl_json_bool(result, "known") ||
         kmr_ctl_records_has_history(vm)) {
-        g_clear_pointer(ret_error, g_free);
-        return kmr_ctl_error_set(ret_error, -EEXIST,
-                                 "an earlier VM %s has left records; delete "
-                                 "its images, and run: kemarictl undefine %s",
-                                 vm, vm);
+        return kmr_ctl_fail(-EEXIST,
+                            "an earlier VM %s has left records; delete "
+                            "its images, and run: kemarictl undefine %s",
+                            vm, vm);
     }
     if (!err && !kmr_ctl_settings()->vote_only) {
-        err = kmr_ctl_local_domain_get(vm, &domain, ret_error);
+        err = kmr_ctl_local_domain_get(vm, &domain);
     }
     return !domain.persistent && domain.state == KMR_CTL_RUN_OFF
                ? err
-               : kmr_ctl_error_set(ret_error, -EEXIST,
-                                   "libvirt has a domain %s", vm);
+               : kmr_ctl_fail(-EEXIST, "libvirt has a domain %s", vm);
 }
 
 json_t *kmr_ctl_records_node(G_GNUC_UNUSED const char *node,
@@ -224,21 +218,21 @@ json_t *kmr_ctl_records_node(G_GNUC_UNUSED const char *node,
     int err;
 
     if (!kmr_text_is_name(vm)) {
-        err = kmr_ctl_error_set(&error, -EINVAL, "invalid VM name");
+        err = CATCH(&error, kmr_ctl_fail(-EINVAL, "invalid VM name"));
     } else if (kmr_ctl_json_is(request, "op", "forget")) {
-        err = forget_here(vm, resource, result, &error);
+        err = CATCH(&error, forget_here(vm, resource, result));
     } else if (kmr_ctl_json_is(request, "op", "rename")) {
-        err =
-            rename_here(vm, kmr_ctl_json_str(request, "to"), resource, &error);
+        err = CATCH(&error,
+                    rename_here(vm, kmr_ctl_json_str(request, "to"), resource));
     } else if (kmr_ctl_json_is(request, "op", "accept")) {
-        err = delete_history_here(vm, &error);
+        err = CATCH(&error, delete_history_here(vm));
     } else if (kmr_ctl_json_is(request, "op", "unused")) {
-        err = check_unused_here(vm, result, &error);
+        err = CATCH(&error, check_unused_here(vm, result));
     } else {
         g_autofree char *copy =
             g_strconcat("copy=", kmr_ctl_json_str(request, "to"), NULL);
 
-        err = tell(vm, "--dry-run", copy, result, &error);
+        err = CATCH(&error, tell(vm, "--dry-run", copy, result));
     }
     json_object_update_new(result, json_pack("{s:i, s:s*}", "code", err,
                                              "error", err ? error : NULL));
@@ -247,34 +241,28 @@ json_t *kmr_ctl_records_node(G_GNUC_UNUSED const char *node,
 
 /* ---- All nodes ---- */
 
-int kmr_ctl_records_check_nodes(char **ret_error)
+kmr_err kmr_ctl_records_check_nodes(void)
 {
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
     g_autoptr(xmlDoc) doc = NULL;
     char node[KMR_NODE_MAX];
-    int err;
 
     if (geteuid() != 0) {
-        return kmr_ctl_error_set(ret_error, -EPERM,
-                                 "only root can reach the other nodes");
+        return kmr_ctl_fail(-EPERM, "only root can reach the other nodes");
     }
-    if ((err = kmr_ctl_client_get_status(NULL, &status, ret_error)) ||
-        (err = kmr_ctl_cib_query(
-             "/cib/configuration/nodes/node[not(@type='remote')]", &doc,
-             ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_client_get_status(NULL, &status));
+    TRY(kmr_ctl_cib_query("/cib/configuration/nodes/node[not(@type='remote')]",
+                          &doc));
     for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
          n = xmlNextElementSibling(n)) {
         kmr_xml_prop(n, "uname", node, sizeof(node));
         if (!kmr_info_contains(status->nodes, node)) {
-            return kmr_ctl_error_set(ret_error, -EHOSTDOWN,
-                                     "%s or its kemarid is offline", node);
+            return kmr_ctl_fail(-EHOSTDOWN, "%s or its kemarid is offline",
+                                node);
         }
     }
     return kmr_ctl_client_may_have_0_2()
-               ? kmr_ctl_error_set(ret_error, -EPROTO,
-                                   "a node still runs Kemari 0.2")
+               ? kmr_ctl_fail(-EPROTO, "a node still runs Kemari 0.2")
                : 0;
 }
 
@@ -282,8 +270,7 @@ int kmr_ctl_records_check_nodes(char **ret_error)
  * Runs `op` on all nodes, and again while one is busy. With `until_unknown`,
  * also while one has known the VM.
  */
-static int run(const char *op, json_t *request, bool until_unknown,
-               char **ret_error)
+static kmr_err run(const char *op, json_t *request, bool until_unknown)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = SETTLE_TIMEOUT_MS };
     g_autofree char *busy = NULL;
@@ -291,7 +278,7 @@ static int run(const char *op, json_t *request, bool until_unknown,
     json_object_set_new(request, "op", json_string(op));
     while (kmr_ctl_wait_next(&wait)) {
         json_auto_t *results = NULL;
-        int err = kmr_ctl_nodes_run("records", request, &results, ret_error);
+        int err = kmr_ctl_nodes_run("records", request, &results);
         const char *node;
         json_t *result;
 
@@ -300,8 +287,8 @@ static int run(const char *op, json_t *request, bool until_unknown,
             int code = (int)kmr_ctl_json_int(result, "code");
 
             if (code != 0 && code != EX_TEMPFAIL) {
-                return kmr_ctl_error_set(ret_error, -EIO, "%s: %s", node,
-                                         kmr_ctl_json_str(result, "error"));
+                return kmr_ctl_fail(-EIO, "%s: %s", node,
+                                    kmr_ctl_json_str(result, "error"));
             }
             if (!busy && (code != 0 || (until_unknown &&
                                         kmr_ctl_json_bool(result, "known")))) {
@@ -312,17 +299,17 @@ static int run(const char *op, json_t *request, bool until_unknown,
             return err;
         }
     }
-    return kmr_ctl_error_set(ret_error, -EBUSY,
-                             "kemarid on %s still works on the VM; see there: "
-                             "kemarictl status %s",
-                             busy, kmr_ctl_json_str(request, "vm"));
+    return kmr_ctl_fail(-EBUSY,
+                        "kemarid on %s still works on the VM; see there: "
+                        "kemarictl status %s",
+                        busy, kmr_ctl_json_str(request, "vm"));
 }
 
-int kmr_ctl_records_check_unused(const char *vm, char **ret_error)
+kmr_err kmr_ctl_records_check_unused(const char *vm)
 {
     json_auto_t *request = json_pack("{s:s}", "vm", vm);
 
-    return run("unused", request, false, ret_error);
+    return run("unused", request, false);
 }
 
 /* Returns the ID that the resource had, or NULL if another has it by now. */
@@ -334,8 +321,8 @@ static const char *former_id(const struct kmr_ctl_vm *vm)
     g_autofree char *used =
         g_strdup_printf("configuration/resources//*[@id='%s']", id);
 
-    return kmr_text_is_name(id) && kmr_ctl_cib_test(used, NULL) == 0 ? id
-                                                                     : NULL;
+    return kmr_text_is_name(id) && QUIETLY(kmr_ctl_cib_test(used)) == 0 ? id
+                                                                        : NULL;
 }
 
 /*
@@ -348,10 +335,10 @@ static void clear_status(const char *vm, const char *id)
         g_strdup_printf("status//lrm_resource[@id='%s']", id ? id : "");
     g_autoptr(GString) path = g_string_new("/cib/status//nvpair[@value=''][");
 
-    if (id && kmr_ctl_cib_test(history, NULL) > 0) {
-        kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh", "--resource",
-                                     id),
-                            NULL, SETTLE_TIMEOUT_MS, NULL, NULL);
+    if (id && QUIETLY(kmr_ctl_cib_test(history)) > 0) {
+        QUIETLY(kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh",
+                                             "--resource", id),
+                                    NULL, SETTLE_TIMEOUT_MS, NULL));
     }
     if (id) {
         g_string_append_printf(path,
@@ -361,7 +348,7 @@ static void clear_status(const char *vm, const char *id)
                                id, id, id);
     }
     g_string_append_printf(path, "starts-with(@name, 'kemari-%s-')]", vm);
-    kmr_ctl_cib_delete(path->str, NULL);
+    QUIETLY(kmr_ctl_cib_delete(path->str));
 }
 
 /*
@@ -369,40 +356,43 @@ static void clear_status(const char *vm, const char *id)
  * has forgotten the VM reports nothing. So all are asked first. A kemarid that
  * restarts meanwhile may learn the VM again, so all are asked last, too.
  */
-int kmr_ctl_records_forget(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_records_forget(const struct kmr_ctl_vm *vm)
 {
     const char *id = former_id(vm);
     json_auto_t *request =
         json_pack("{s:s, s:s*}", "vm", vm->name, "resource", id);
-    int err = run("check", request, false, ret_error);
+    int err = run("check", request, false);
 
     if (!err) {
         clear_status(vm->name, id);
-        err = run("forget", request, true, ret_error);
+        err = run("forget", request, true);
     }
     return err;
 }
 
-int kmr_ctl_records_rename(const struct kmr_ctl_vm *vm, const char *to,
-                           const char *resource, char **ret_error)
+kmr_err kmr_ctl_records_rename(const struct kmr_ctl_vm *vm, const char *to,
+                               const char *resource)
 {
     json_auto_t *request = json_pack("{s:s, s:s, s:s}", "vm", vm->name, "to",
                                      to, "resource", resource);
-    int err = run("check", request, false, ret_error);
+    int err = run("check", request, false);
 
-    err = err ? err : run("rename", request, false, ret_error);
-    return err ? err : kmr_ctl_records_forget(vm, ret_error);
+    err = err ? err : run("rename", request, false);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_records_forget(vm);
 }
 
-int kmr_ctl_records_accept_images(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_records_accept_images(const struct kmr_ctl_vm *vm)
 {
     json_auto_t *request = json_pack("{s:s}", "vm", vm->name);
 
     if (vm->generation > 0) {
-        return vm->replicated ? kmr_ctl_vm_choose_replica(vm, ret_error) : 0;
+        return vm->replicated ? kmr_ctl_vm_choose_replica(vm) : 0;
     }
     /* The history of another host's deleted image would block the boot. */
-    return kmr_ctl_records_check_nodes(NULL) == 0
-               ? run("accept", request, false, ret_error)
-               : delete_history_here(vm->name, ret_error);
+    return QUIETLY(kmr_ctl_records_check_nodes()) == 0
+               ? run("accept", request, false)
+               : delete_history_here(vm->name);
 }

@@ -15,13 +15,14 @@
 
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/vm.h"
 
 /*
  * Fails unless every node can take part. One that is left out would bring the
  * ownership record back, without the voters that could change it.
  */
-int kmr_ctl_records_check_nodes(char **ret_error);
+kmr_err kmr_ctl_records_check_nodes(void);
 
 /* Returns true if this node has the history of a replica of `vm`. */
 bool kmr_ctl_records_has_history(const char *vm);
@@ -30,24 +31,23 @@ bool kmr_ctl_records_has_history(const char *vm);
 bool kmr_ctl_records_is_history_of(const char *vm, const char *uuid);
 
 /* Fails if any node has a record or a libvirt domain with the name `vm`. */
-int kmr_ctl_records_check_unused(const char *vm, char **ret_error);
+kmr_err kmr_ctl_records_check_unused(const char *vm);
 
 /* Makes all nodes forget `vm`, whose resource was deleted or renamed. */
-int kmr_ctl_records_forget(const struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_records_forget(const struct kmr_ctl_vm *vm);
 
 /*
  * Gives the records of `vm` to the VM `to`, which must be unable to start, and
  * forgets `vm`. `resource` is the new ID of its resource, or "".
  */
-int kmr_ctl_records_rename(const struct kmr_ctl_vm *vm, const char *to,
-                           const char *resource, char **ret_error);
+kmr_err kmr_ctl_records_rename(const struct kmr_ctl_vm *vm, const char *to,
+                               const char *resource);
 
 /*
  * Lets this node's images boot as a new VM, whatever an earlier one of that
  * name has left. The caller has found no data on the other hosts.
  */
-int kmr_ctl_records_accept_images(const struct kmr_ctl_vm *vm,
-                                  char **ret_error);
+kmr_err kmr_ctl_records_accept_images(const struct kmr_ctl_vm *vm);
 
 /* Runs the task "records" on this node. */
 json_t *kmr_ctl_records_node(const char *node, const json_t *request);

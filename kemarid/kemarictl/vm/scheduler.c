@@ -21,23 +21,17 @@
 #define RESTRICTS \
     "self::*[not(self::rsc_location) or .//@score[starts-with(., '-')]]"
 
-int kmr_ctl_scheduler_load(struct kmr_ctl_scheduler *scheduler,
-                           char **ret_error)
+kmr_err kmr_ctl_scheduler_load(struct kmr_ctl_scheduler *scheduler)
 {
     xmlNode *cib;
-    int err;
 
     /* A node may fail meanwhile, and kemarid is the first to know. */
-    if ((err = kmr_ctl_cib_query("/cib", &scheduler->cib, ret_error)) ||
-        (err =
-             kmr_ctl_client_get_status(NULL, &scheduler->status, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_query("/cib", &scheduler->cib));
+    TRY(kmr_ctl_client_get_status(NULL, &scheduler->status));
     cib = kmr_xml_find(xmlDocGetRootElement(scheduler->cib),
                        "cib[status][configuration/constraints]");
     if (!cib) {
-        return kmr_ctl_error_set(ret_error, -EACCES,
-                                 "this user cannot read the whole CIB");
+        return kmr_ctl_fail(-EACCES, "this user cannot read the whole CIB");
     }
     xmlUnlinkNode(cib);
     xmlFreeNode(xmlDocSetRootElement(scheduler->cib, cib));
@@ -139,10 +133,10 @@ static void apply(xmlNode *cib, struct kmr_info_pair **pairs,
 }
 
 /* Plans without the first `count` constraints of the list `ids`. */
-static int plan_without(const struct kmr_ctl_scheduler *scheduler,
-                        const struct kmr_ctl_what_if *what_if,
-                        const GPtrArray *ids, unsigned count, xmlDoc **ret_plan,
-                        char **ret_error)
+static kmr_err plan_without(const struct kmr_ctl_scheduler *scheduler,
+                            const struct kmr_ctl_what_if *what_if,
+                            const GPtrArray *ids, unsigned count,
+                            xmlDoc **ret_plan)
 {
     g_autoptr(xmlDoc) copy = xmlCopyDoc(scheduler->cib, 1);
     g_autofree char *input = NULL, *out = NULL;
@@ -157,23 +151,22 @@ static int plan_without(const struct kmr_ctl_scheduler *scheduler,
     input = kmr_xml_dump(copy, "UTF-8");
     if (kmr_ctl_program_run(KMR_ARGV("crm_simulate", "--xml-pipe", "--run",
                                      "--output-as=xml"),
-                            input, SIMULATE_TIMEOUT_MS, &out, ret_error) != 0) {
+                            input, SIMULATE_TIMEOUT_MS, &out) != 0) {
         return -EIO;
     }
     plan = kmr_xml_parse(out, strlen(out));
     if (!plan) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG,
-                                 "crm_simulate has printed invalid XML");
+        return kmr_ctl_fail(-EBADMSG, "crm_simulate has printed invalid XML");
     }
     *ret_plan = plan;
     return 0;
 }
 
-int kmr_ctl_scheduler_plan(const struct kmr_ctl_scheduler *scheduler,
-                           const struct kmr_ctl_what_if *what_if,
-                           xmlDoc **ret_plan, char **ret_error)
+kmr_err kmr_ctl_scheduler_plan(const struct kmr_ctl_scheduler *scheduler,
+                               const struct kmr_ctl_what_if *what_if,
+                               xmlDoc **ret_plan)
 {
-    return plan_without(scheduler, what_if, NULL, 0, ret_plan, ret_error);
+    return plan_without(scheduler, what_if, NULL, 0, ret_plan);
 }
 
 /* ---- The plan ---- */
@@ -265,7 +258,7 @@ char *kmr_ctl_scheduler_blame(const struct kmr_ctl_scheduler *scheduler,
         unsigned count = (missed + reached) / 2;
         g_autoptr(xmlDoc) plan = NULL;
 
-        if (plan_without(scheduler, what_if, ids, count, &plan, NULL) == 0 &&
+        if (QUIETLY(plan_without(scheduler, what_if, ids, count, &plan)) == 0 &&
             goal(plan, id)) {
             reached = count;
         } else {

@@ -11,6 +11,7 @@
 #include <libxml/tree.h>
 
 #include "common/info.h"
+#include "kemarictl/util/error.h"
 
 /* The cluster, as it was when it was loaded. */
 struct kmr_ctl_scheduler {
@@ -30,8 +31,7 @@ struct kmr_ctl_what_if {
 typedef bool kmr_ctl_scheduler_goal(const xmlDoc *plan, const char *id);
 
 /* Fills in the zeroed `scheduler`. */
-int kmr_ctl_scheduler_load(struct kmr_ctl_scheduler *scheduler,
-                           char **ret_error);
+kmr_err kmr_ctl_scheduler_load(struct kmr_ctl_scheduler *scheduler);
 
 /* Frees the members. The attribute does so at the end of a scope. */
 void kmr_ctl_scheduler_clear(struct kmr_ctl_scheduler *scheduler);
@@ -42,9 +42,9 @@ bool kmr_ctl_scheduler_has_constraints(
     const struct kmr_ctl_scheduler *scheduler);
 
 /* Gets crm_simulate's XML output, for xmlFreeDoc(). */
-int kmr_ctl_scheduler_plan(const struct kmr_ctl_scheduler *scheduler,
-                           const struct kmr_ctl_what_if *what_if,
-                           xmlDoc **ret_plan, char **ret_error);
+kmr_err kmr_ctl_scheduler_plan(const struct kmr_ctl_scheduler *scheduler,
+                               const struct kmr_ctl_what_if *what_if,
+                               xmlDoc **ret_plan);
 
 /*
  * Returns true if the resource runs on without a restart. A promotable one must

@@ -98,11 +98,11 @@ static json_t *pack(const struct kmr_ctl_site *site,
 /* ---- Reading the CIB ---- */
 
 /* Gets the resources and templates that have a record. */
-static int query(xmlDoc **ret_doc, char **ret_error)
+static kmr_err query(xmlDoc **ret_doc)
 {
     return kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
                              "/*[.//nvpair/@name='" ATTRIBUTE "']",
-                             ret_doc, ret_error);
+                             ret_doc);
 }
 
 static const xmlNode *find_pair(const xmlDoc *doc, const char *vm)
@@ -128,33 +128,29 @@ static bool parse_pair(const xmlNode *pair, struct kmr_ctl_site *site)
 }
 
 /* Explains why parse_pair() has failed. */
-static int refuse_pair(const xmlNode *pair, const char *vm, char **ret_error)
+static kmr_err refuse_pair(const xmlNode *pair, const char *vm)
 {
     g_autofree char *text = kmr_xml_text(kmr_xml_find(pair, "@value"));
     g_autofree char *what = g_strconcat("the site record of ", vm, NULL);
     g_autofree char *refusal = format_refusal(what, text);
 
     if (refusal) {
-        return kmr_ctl_error_set(ret_error, -EPROTONOSUPPORT, "%s", refusal);
+        return kmr_ctl_fail(-EPROTONOSUPPORT, "%s", refusal);
     }
-    return kmr_ctl_error_set(ret_error, -EBADMSG,
-                             "the nvpair " ATTRIBUTE
-                             "-%s in the CIB is damaged; copy its value "
-                             "from " KMR_CTL_SITE_FILE
-                             " in the incoming directory",
-                             vm);
+    return kmr_ctl_fail(-EBADMSG,
+                        "the nvpair " ATTRIBUTE
+                        "-%s in the CIB is damaged; copy its value "
+                        "from " KMR_CTL_SITE_FILE " in the incoming directory",
+                        vm);
 }
 
-int kmr_ctl_site_record_list(json_t **ret_records, char **ret_error)
+kmr_err kmr_ctl_site_record_list(json_t **ret_records)
 {
     struct kmr_ctl_site site;
     xmlNode *pair;
     xmlDoc *doc;
-    int err = query(&doc, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(query(&doc));
     *ret_records = json_array();
     while ((pair = kmr_xml_find(xmlDocGetRootElement(doc),
                                 "//nvpair[@name='" ATTRIBUTE "']"))) {
@@ -181,28 +177,25 @@ json_t *kmr_ctl_site_record_cached(void)
         kmr_ctl_pacemaker_section("resources")) {
         expiry_us = g_get_monotonic_time() + CACHE_US;
         g_clear_pointer(&records, json_decref);
-        kmr_ctl_site_record_list(&records, NULL);
+        QUIETLY(kmr_ctl_site_record_list(&records));
     }
     return records;
 }
 
-int kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site,
-                             char **ret_error)
+kmr_err kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site)
 {
     struct kmr_ctl_site site;
     const xmlNode *pair;
     xmlDoc *doc;
-    int err = query(&doc, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(query(&doc));
     if (!(pair = find_pair(doc, vm))) {
-        err = kmr_ctl_error_set(
-            ret_error, -ENOENT,
-            "%s has no second site; see: kemarictl site --help", vm);
+        err = kmr_ctl_fail(-ENOENT,
+                           "%s has no second site; see: kemarictl site --help",
+                           vm);
     } else if (!parse_pair(pair, &site)) {
-        err = refuse_pair(pair, vm, ret_error);
+        err = refuse_pair(pair, vm);
     } else {
         *ret_site = site;
     }
@@ -213,11 +206,11 @@ int kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site,
 /* ---- Changes ---- */
 
 /* The message must not suggest the directories of a forged record. */
-static int require_confirmed(const struct kmr_ctl_site *site, char **ret_error)
+static kmr_err require_confirmed(const struct kmr_ctl_site *site)
 {
     if (site->unconfirmed) {
-        return kmr_ctl_error_set(
-            ret_error, -EPERM,
+        return kmr_ctl_fail(
+            -EPERM,
             "the site record of %s is a meta attribute, which is not trusted; "
             "confirm its directories with: kemarictl site setup %s IN OUT",
             site->vm, site->vm);
@@ -225,25 +218,20 @@ static int require_confirmed(const struct kmr_ctl_site *site, char **ret_error)
     return 0;
 }
 
-int kmr_ctl_site_record_require_usable(const struct kmr_ctl_site *site,
-                                       char **ret_error)
+kmr_err kmr_ctl_site_record_require_usable(const struct kmr_ctl_site *site)
 {
     g_auto(GStrv) names = NULL;
     int err;
 
-    if ((err = require_confirmed(site, ret_error))) {
-        return err;
-    }
+    TRY(require_confirmed(site));
     kmr_ctl_backup_store_watch(site->incoming);
-    if ((err = kmr_ctl_root_dir_check(site->incoming, NULL, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_root_dir_check(site->incoming, NULL));
     names = kmr_ctl_root_dir_list(site->incoming);
     for (char **name = names; *name && !err; name++) {
         g_autofree char *store = g_build_filename(site->incoming, *name, NULL);
 
         if (g_ascii_string_to_signed(*name, 10, 1, G_MAXINT64, NULL, NULL)) {
-            err = kmr_ctl_root_dir_check(store, NULL, ret_error);
+            err = kmr_ctl_root_dir_check(store, NULL);
         }
     }
     return err;
@@ -260,14 +248,14 @@ static char *template_xml(const char *vm, const char *text)
         vm, vm, vm, text);
 }
 
-int kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
-                                const char *incoming, const char *outgoing,
-                                char **ret_error)
+kmr_err kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
+                                    const char *incoming, const char *outgoing)
 {
     g_autofree char *in = kmr_ctl_backup_store_path(incoming, site->vm);
     g_autofree char *out = kmr_ctl_backup_store_path(outgoing, site->vm);
     g_autofree char *why = NULL, *xml = NULL;
-    g_autofree char *text = kmr_ctl_root_dir_read(in, KMR_CTL_SITE_FILE, &why);
+    g_autofree char *text =
+        CATCH(&why, kmr_ctl_root_dir_read(in, KMR_CTL_SITE_FILE));
     json_auto_t *published = json_loads(text ? text : "", 0, NULL);
     json_auto_t *record = pack(site, site->role);
     g_autofree char *pair = g_strdup_printf("resources//" PAIR, site->vm);
@@ -278,23 +266,21 @@ int kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
     json_object_del(published, KMR_FORMAT_KEY);
     if (strcmp(in, site->incoming) != 0 || strcmp(out, site->outgoing) != 0 ||
         !json_equal(record, published)) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
+        return kmr_ctl_fail(
+            -EINVAL,
             "the meta attribute " ATTRIBUTE " of %s does not match these "
             "directories (%s); name those of the first setup, and compare it "
             "with %s/" KMR_CTL_SITE_FILE ". If there was no setup, run: pcs "
             "resource meta %s " ATTRIBUTE "=",
             site->vm, why ? why : "it differs", in, site->vm);
     }
-    if ((err = kmr_ctl_cib_read(&cib, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_read(&cib));
     xml = template_xml(site->vm, text);
     template = kmr_xml_parse(xml, strlen(xml));
     kmr_xml_drop_all(cib.config, pair);
     kmr_ctl_cib_put_copy(kmr_xml_child(cib.config, "resources"),
                          xmlDocGetRootElement(template));
-    err = kmr_ctl_cib_commit(&cib, ret_error);
+    err = kmr_ctl_cib_commit(&cib);
     if (!err) {
         printf("%s: the record is confirmed; this site is %s\n", site->vm,
                roles[site->role]);
@@ -302,8 +288,8 @@ int kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
     return err;
 }
 
-int kmr_ctl_site_record_save(struct kmr_ctl_site *site,
-                             enum kmr_ctl_site_role role, char **ret_error)
+kmr_err kmr_ctl_site_record_save(struct kmr_ctl_site *site,
+                                 enum kmr_ctl_site_role role)
 {
     json_auto_t *record = pack(site, role);
     g_autofree char *text = NULL, *why = NULL, *xml = NULL;
@@ -312,16 +298,15 @@ int kmr_ctl_site_record_save(struct kmr_ctl_site *site,
     json_object_set_new(record, KMR_FORMAT_KEY, json_integer(FORMAT_VERSION));
     text = json_dumps(record, JSON_COMPACT);
     xml = template_xml(site->vm, text);
-    if ((err = require_confirmed(site, ret_error)) ||
-        (err = kmr_ctl_cib_merge(xml, ret_error))) {
-        return err;
-    }
+    TRY(require_confirmed(site));
+    TRY(kmr_ctl_cib_merge(xml));
     site->role = role;
-    err = kmr_ctl_root_dir_write(site->incoming, KMR_CTL_SITE_FILE, text, &why);
-    return err ? kmr_ctl_error_set(ret_error, err,
-                                   "%s; check the incoming directory, and "
-                                   "repeat the command",
-                                   why)
+    err = CATCH(&why, kmr_ctl_root_dir_write(site->incoming, KMR_CTL_SITE_FILE,
+                                             text));
+    return err ? kmr_ctl_fail(err,
+                              "%s; check the incoming directory, and "
+                              "repeat the command",
+                              why)
                : 0;
 }
 
@@ -348,7 +333,8 @@ static char *read_published(const char *directory)
         /* A child that hangs must hold neither the VM's lock nor an output. */
         dup2(ends[1], STDIN_FILENO);
         closefrom(STDOUT_FILENO);
-        record = kmr_ctl_root_dir_read(directory, KMR_CTL_SITE_FILE, &error);
+        record =
+            CATCH(&error, kmr_ctl_root_dir_read(directory, KMR_CTL_SITE_FILE));
         error = record ? format_refusal("it", record) : error;
         g_strlcpy(text,
                   error ? error
@@ -370,14 +356,14 @@ static char *read_published(const char *directory)
     return g_strdup(answered ? text : "its file server does not answer");
 }
 
-int kmr_ctl_site_record_peer(const struct kmr_ctl_site *site,
-                             struct kmr_ctl_site *ret_peer, char **ret_error)
+kmr_err kmr_ctl_site_record_peer(const struct kmr_ctl_site *site,
+                                 struct kmr_ctl_site *ret_peer)
 {
     g_autofree char *text = read_published(site->outgoing);
 
     if (!parse(text, ret_peer)) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOLINK,
+        return kmr_ctl_fail(
+            -ENOLINK,
             "cannot read the other site's record of %s (%s); check that %s is "
             "mounted, and that `kemarictl site setup` has run there",
             site->vm, text, site->outgoing);
@@ -385,11 +371,11 @@ int kmr_ctl_site_record_peer(const struct kmr_ctl_site *site,
     return 0;
 }
 
-int kmr_ctl_site_record_check_boot(const char *vm, char **ret_error)
+kmr_err kmr_ctl_site_record_check_boot(const char *vm)
 {
     struct kmr_ctl_site site = { 0 }, peer = { 0 };
     g_autofree char *error = NULL;
-    int err = kmr_ctl_site_record_load(vm, &site, &error);
+    int err = CATCH(&error, kmr_ctl_site_record_load(vm, &site));
 
     /* In a cluster without booth, a boot must not depend on the CIB. */
     if (err == -ENOENT || (err && err != -EPROTONOSUPPORT &&
@@ -397,25 +383,24 @@ int kmr_ctl_site_record_check_boot(const char *vm, char **ret_error)
         return 0;
     }
     if (err) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error);
+        return kmr_ctl_fail(err, "%s", error);
     }
     if (!kmr_ctl_site_record_is_primary(&site)) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
-            "this site is %s; see: kemarictl site promote %s", roles[site.role],
-            vm);
+        return kmr_ctl_fail(-ESTALE,
+                            "this site is %s; see: kemarictl site promote %s",
+                            roles[site.role], vm);
     }
-    if (kmr_ctl_site_record_peer(&site, &peer, NULL) != 0 &&
+    if (QUIETLY(kmr_ctl_site_record_peer(&site, &peer)) != 0 &&
         site.role != KMR_CTL_SITE_STANDALONE) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOLINK,
+        return kmr_ctl_fail(
+            -ENOLINK,
             "the other site is unreachable, and may run the VM; see: "
             "kemarictl site promote %s",
             vm);
     }
     if (peer.generation > site.generation) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
+        return kmr_ctl_fail(
+            -ESTALE,
             "the other site has taken over; run: kemarictl site sync %s", vm);
     }
     return 0;

@@ -14,13 +14,14 @@
  * forge. A record outside its template is therefore `unconfirmed`. It can
  * refuse a boot and stop the VM, as that operator can, and do nothing else.
  *
- * The functions block, and return 0, or else a message to g_free() in the
- * optional `ret_error` and a value that is not 0.
+ * The functions block, and follow error.h.
  */
 
 #include <stdbool.h>
 
 #include <jansson.h>
+
+#include "kemarictl/util/error.h"
 
 #define KMR_CTL_SITE_FILE "site.json" /* the published record */
 
@@ -50,41 +51,38 @@ const char *kmr_ctl_site_record_role(const struct kmr_ctl_site *site);
 bool kmr_ctl_site_record_is_primary(const struct kmr_ctl_site *site);
 
 /* Gets all records as a new array (docs/interfaces.md). */
-int kmr_ctl_site_record_list(json_t **ret_records, char **ret_error);
+kmr_err kmr_ctl_site_record_list(json_t **ret_records);
 
 /* Returns that array, or NULL, from a cache that lasts 30 s and owns it. */
 json_t *kmr_ctl_site_record_cached(void);
 
 /* Gets the record of `vm`. Returns -ENOENT only if there certainly is none. */
-int kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site,
-                             char **ret_error);
+kmr_err kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site);
 
 /*
  * Fails if the record is unconfirmed, or if a missing or refused directory
  * would hide the copies that have arrived. Call this before using its
  * directories.
  */
-int kmr_ctl_site_record_require_usable(const struct kmr_ctl_site *site,
-                                       char **ret_error);
+kmr_err kmr_ctl_site_record_require_usable(const struct kmr_ctl_site *site);
 
 /*
  * Confirms the record, if it has the directories that root has named, and
  * equals the published one. This does not need the peer. Hold the VM's lock.
  */
-int kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
-                                const char *incoming, const char *outgoing,
-                                char **ret_error);
+kmr_err kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
+                                    const char *incoming, const char *outgoing);
 
 /* Stores the record with `role`, and publishes it. Hold the VM's lock. */
-int kmr_ctl_site_record_save(struct kmr_ctl_site *site,
-                             enum kmr_ctl_site_role role, char **ret_error);
+kmr_err kmr_ctl_site_record_save(struct kmr_ctl_site *site,
+                                 enum kmr_ctl_site_role role);
 
 /* Gets the peer's record. This fails after 5 s if the file server hangs. */
-int kmr_ctl_site_record_peer(const struct kmr_ctl_site *site,
-                             struct kmr_ctl_site *ret_peer, char **ret_error);
+kmr_err kmr_ctl_site_record_peer(const struct kmr_ctl_site *site,
+                                 struct kmr_ctl_site *ret_peer);
 
 /* Fails if another site may have newer data of `vm`, whatever the ticket is. */
-int kmr_ctl_site_record_check_boot(const char *vm, char **ret_error);
+kmr_err kmr_ctl_site_record_check_boot(const char *vm);
 
 /* Returns the store (backup_store.h) of a generation's copies, to g_free(). */
 char *kmr_ctl_site_record_store(const char *path, json_int_t generation);

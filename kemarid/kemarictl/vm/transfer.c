@@ -8,11 +8,11 @@
 #include <glib.h>
 
 #include "common/file.h"
-#include "common/format.h"
 #include "core/ownership_record.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/format.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
@@ -80,25 +80,20 @@ static bool read_step(const json_t *json, enum kmr_ctl_transfer_step *ret_step)
     return false;
 }
 
-static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
+static kmr_err load(struct kmr_ctl_transfer *transfer)
 {
     g_autofree char *path = g_strdup_printf(FILE_PATH, transfer->vm);
     json_error_t error;
     json_auto_t *json = json_load_file(path, 0, &error);
-    int err = kmr_format_check_json(path, json, FORMAT_VERSION, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_format_check_json(path, json, FORMAT_VERSION));
     if (!json) {
         return access(path, F_OK) != 0 && errno == ENOENT
                    ? 0
-                   : kmr_ctl_error_set(ret_error, -EIO, "cannot read %s: %s",
-                                       path, error.text);
+                   : kmr_ctl_fail(-EIO, "cannot read %s: %s", path, error.text);
     }
     if (!read_step(json, &transfer->step)) {
-        return kmr_ctl_error_set(ret_error, -EIO,
-                                 "cannot read %s: it has no known step", path);
+        return kmr_ctl_fail(-EIO, "cannot read %s: it has no known step", path);
     }
     transfer->libvirt_xml = g_strdup(kmr_ctl_json_str(json, "libvirt_xml"));
     transfer->evidence = json_incref(json_object_get(json, "evidence"));
@@ -108,8 +103,7 @@ static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
     return 0;
 }
 
-int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
-                           char **ret_error)
+kmr_err kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer)
 {
     g_autofree char *name = g_strdup_printf(FILE_NAME, transfer->vm),
                     *text = NULL;
@@ -130,17 +124,16 @@ int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
     } while ((err == -ENOSPC || err == -EDQUOT) &&
              kmr_ctl_transfer_goes_back(transfer) &&
              kmr_ctl_undo_space_spend(transfer->vm));
-    return err ? kmr_ctl_error_set(ret_error, err,
-                                   "cannot write " FILE_PATH ": %s",
-                                   transfer->vm, strerror(-err))
+    return err ? kmr_ctl_fail(err, "cannot write " FILE_PATH ": %s",
+                              transfer->vm, strerror(-err))
                : 0;
 }
 
-int kmr_ctl_transfer_enter(struct kmr_ctl_transfer *transfer,
-                           enum kmr_ctl_transfer_step step, char **ret_error)
+kmr_err kmr_ctl_transfer_enter(struct kmr_ctl_transfer *transfer,
+                               enum kmr_ctl_transfer_step step)
 {
     transfer->step = step;
-    return kmr_ctl_transfer_store(transfer, ret_error);
+    return kmr_ctl_transfer_store(transfer);
 }
 
 void kmr_ctl_transfer_clear(struct kmr_ctl_transfer *transfer)
@@ -150,7 +143,7 @@ void kmr_ctl_transfer_clear(struct kmr_ctl_transfer *transfer)
     *transfer = (struct kmr_ctl_transfer){ .vm = transfer->vm };
 }
 
-int kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer, char **ret_error)
+kmr_err kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer)
 {
     g_autofree char *path = g_strdup_printf(FILE_PATH, transfer->vm);
     g_autofree char *pin = g_strdup_printf(PIN_XPATH, transfer->vm);
@@ -160,21 +153,20 @@ int kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer, char **ret_error)
         err = -errno;
     }
     if (err) {
-        return kmr_ctl_error_set(
-            ret_error, err,
-            "cannot delete the files of %s in " KMR_SAVED_STATE_DIR ": %s",
+        return kmr_ctl_fail(
+            err, "cannot delete the files of %s in " KMR_SAVED_STATE_DIR ": %s",
             transfer->vm, strerror(-err));
     }
     kmr_ctl_transfer_clear(transfer);
-    return kmr_ctl_cib_delete(pin, ret_error);
+    return kmr_ctl_cib_delete(pin);
 }
 
-int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
-                         enum kmr_ctl_transfer_step step, char **ret_error)
+kmr_err kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer,
+                             const char *node, enum kmr_ctl_transfer_step step)
 {
     const char *vm = transfer->vm;
     struct kmr_ctl_vm_resource resource;
-    int err = kmr_ctl_vm_resource_get(vm, &resource, ret_error);
+    int err = kmr_ctl_vm_resource_get(vm, &resource);
     g_autofree char *id = g_strdup_printf(PIN_ID, vm);
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
 
@@ -182,52 +174,46 @@ int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
         return err;
     }
     if (!resource.managed) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "Pacemaker does not manage %s now; `pcs status` shows why",
+        return kmr_ctl_fail(
+            -EBUSY, "Pacemaker does not manage %s now; `pcs status` shows why",
             resource.id);
     }
-    if ((err = kmr_ctl_cib_read(&cib, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_read(&cib));
     kmr_ctl_constraints_pin(cib.config, id,
                             resource.clone[0] ? resource.clone : resource.id,
                             node);
-    if (!(err = kmr_ctl_cib_commit(&cib, ret_error))) {
+    if (!(err = kmr_ctl_cib_commit(&cib))) {
         transfer->step = step;
     }
     return err;
 }
 
-int kmr_ctl_transfer_autostart_keep(const struct kmr_ctl_transfer *transfer,
-                                    char **ret_error)
+kmr_err kmr_ctl_transfer_autostart_keep(const struct kmr_ctl_transfer *transfer)
 {
     return transfer->autostart
-               ? kmr_ctl_vm_resource_set_meta(transfer->vm, AUTOSTART, "true",
-                                              ret_error)
+               ? kmr_ctl_vm_resource_set_meta(transfer->vm, AUTOSTART, "true")
                : 0;
 }
 
-int kmr_ctl_transfer_autostart_get(struct kmr_ctl_transfer *transfer,
-                                   const char *id, char **ret_error)
+kmr_err kmr_ctl_transfer_autostart_get(struct kmr_ctl_transfer *transfer,
+                                       const char *id)
 {
     g_autofree char *condition = g_strdup_printf(
         "configuration/resources//primitive[@id='%s']/meta_attributes/"
         "nvpair[@name='" AUTOSTART "'][" KMR_CTL_CIB_TRUE "]",
         id);
-    int found = kmr_ctl_cib_test(condition, ret_error);
+    int found = kmr_ctl_cib_test(condition);
 
     transfer->autostart = found > 0;
     return MIN(found, 0);
 }
 
 /* Gets the node to which the VM is pinned, or "". */
-static int find_pin(const char *vm, char ret_node[KMR_NODE_MAX],
-                    char **ret_error)
+static kmr_err find_pin(const char *vm, char ret_node[KMR_NODE_MAX])
 {
     g_autofree char *pin = g_strdup_printf(PIN_XPATH, vm);
     xmlDoc *doc;
-    int err = kmr_ctl_cib_query(pin, &doc, ret_error);
+    int err = kmr_ctl_cib_query(pin, &doc);
 
     if (!err) {
         kmr_xml_prop(kmr_xml_find(xmlDocGetRootElement(doc),
@@ -243,7 +229,7 @@ static bool is_canceled(const char *vm)
 {
     struct kmr_ctl_unfinished found;
 
-    return kmr_ctl_unfinished_get(vm, &found, NULL) == 0 &&
+    return QUIETLY(kmr_ctl_unfinished_get(vm, &found)) == 0 &&
            found.kind != KMR_CTL_UNFINISHED_TRANSFER;
 }
 
@@ -252,18 +238,17 @@ static bool is_canceled(const char *vm)
  * is enabled. Otherwise the VM has moved on since the command was killed.
  * Continuing would then stop its guest, and boot this node's old disks.
  */
-static int forget_if_obsolete(struct kmr_ctl_transfer *transfer,
-                              char **ret_error)
+static kmr_err forget_if_obsolete(struct kmr_ctl_transfer *transfer)
 {
     struct kmr_ctl_vm_resource resource = { 0 };
     struct kmr_ctl_local_domain domain;
     g_autofree char *error = NULL;
-    int err = kmr_ctl_vm_resource_get(transfer->vm, &resource, &error);
+    int err = CATCH(&error, kmr_ctl_vm_resource_get(transfer->vm, &resource));
 
     if (err && err != -ENOENT) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error);
+        return kmr_ctl_fail(err, "%s", error);
     }
-    err = kmr_ctl_local_domain_get(transfer->vm, &domain, ret_error);
+    err = kmr_ctl_local_domain_get(transfer->vm, &domain);
     if (!err && (resource.enabled || is_canceled(transfer->vm) ||
                  (!domain.persistent && domain.state == KMR_CTL_RUN_OFF))) {
         kmr_ctl_transfer_clear(transfer);
@@ -280,36 +265,36 @@ bool kmr_ctl_transfer_is_active(const char *vm)
     if (access(path, F_OK) != 0 || is_canceled(vm)) {
         return false;
     }
-    return find_pin(vm, pinned, &error) != 0 || pinned[0] ||
-           kmr_ctl_vm_resource_get(vm, &resource, &error) != 0 ||
+    return CATCH(&error, find_pin(vm, pinned)) != 0 || pinned[0] ||
+           CATCH(&error, kmr_ctl_vm_resource_get(vm, &resource)) != 0 ||
            !resource.enabled;
 }
 
-int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
-                          char **ret_error)
+kmr_err kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer,
+                              const char *node)
 {
     const char *vm = transfer->vm;
     char pinned[KMR_NODE_MAX];
-    int err = find_pin(vm, pinned, ret_error);
+    int err = find_pin(vm, pinned);
 
     if (!err && pinned[0] && strcmp(pinned, node) != 0) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "%s is pinned to %s; see: kemarictl status %s",
-                                 vm, pinned, vm);
+        return kmr_ctl_fail(-EBUSY,
+                            "%s is pinned to %s; see: kemarictl status %s", vm,
+                            pinned, vm);
     }
-    if (err || (err = load(transfer, ret_error))) {
+    if (err) {
         return err;
     }
+    TRY(load(transfer));
     if (kmr_ctl_transfer_is_pinned(transfer) && !pinned[0]) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
+        return kmr_ctl_fail(
+            -ESTALE,
             "the constraint " PIN_ID
             " was deleted during an adoption or release, so %s may have run "
             "elsewhere. To give up that command and any saved memory, run: rm "
             "-f " KMR_SAVED_STATE_DIR "/%s.{save,transfer}",
             vm, vm, vm);
     }
-    return transfer->libvirt_xml && !pinned[0]
-               ? forget_if_obsolete(transfer, ret_error)
-               : 0;
+    return transfer->libvirt_xml && !pinned[0] ? forget_if_obsolete(transfer)
+                                               : 0;
 }

@@ -11,13 +11,14 @@
  * needed to finish or undo the transfer. A location constraint, the pin, keeps
  * the resource off all other nodes, so that none of them touches the disks.
  *
- * The functions block, and return 0 or -errno. On failure, `ret_error` receives
- * a message to g_free().
+ * The functions block, and follow error.h.
  */
 
 #include <stdbool.h>
 
 #include <jansson.h>
+
+#include "kemarictl/util/error.h"
 
 /*
  * The step that a transfer has reached. An adoption takes the first three. The
@@ -61,34 +62,33 @@ bool kmr_ctl_transfer_goes_back(const struct kmr_ctl_transfer *transfer);
  * Reads the unfinished transfer of `transfer->vm` on this `node`, if any. Fails
  * if another node has one, or if the administrator has deleted the pin.
  */
-int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
-                          char **ret_error);
+kmr_err kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer,
+                              const char *node);
 
 /* Writes the transfer to disk. */
-int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
-                           char **ret_error);
+kmr_err kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer);
 
 /* Sets the step, and writes the transfer to disk. */
-int kmr_ctl_transfer_enter(struct kmr_ctl_transfer *transfer,
-                           enum kmr_ctl_transfer_step step, char **ret_error);
+kmr_err kmr_ctl_transfer_enter(struct kmr_ctl_transfer *transfer,
+                               enum kmr_ctl_transfer_step step);
 
 /* Frees and resets the members of `transfer`, except for `vm`. */
 void kmr_ctl_transfer_clear(struct kmr_ctl_transfer *transfer);
 
 /* Deletes the saved state, the file and the pin, and clears `transfer`. */
-int kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer, char **ret_error);
+kmr_err kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer);
 
 /* Pins the VM's resource to `node`, and then sets `step` without storing it. */
-int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
-                         enum kmr_ctl_transfer_step step, char **ret_error);
+kmr_err kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer,
+                             const char *node, enum kmr_ctl_transfer_step step);
 
 /* Notes `autostart` in the VM's new resource, for a later release. */
-int kmr_ctl_transfer_autostart_keep(const struct kmr_ctl_transfer *transfer,
-                                    char **ret_error);
+kmr_err kmr_ctl_transfer_autostart_keep(
+    const struct kmr_ctl_transfer *transfer);
 
 /* Sets `autostart` from that note in the primitive `id`. */
-int kmr_ctl_transfer_autostart_get(struct kmr_ctl_transfer *transfer,
-                                   const char *id, char **ret_error);
+kmr_err kmr_ctl_transfer_autostart_get(struct kmr_ctl_transfer *transfer,
+                                       const char *id);
 
 /* Returns true if this node has a transfer, unless that is surely obsolete. */
 bool kmr_ctl_transfer_is_active(const char *vm);

@@ -23,7 +23,7 @@ uint64_t kmr_ctl_undo_space_size(uint64_t bytes)
     return bytes + MARGIN_BYTES;
 }
 
-int kmr_ctl_undo_space_reserve(const char *vm, uint64_t bytes, char **ret_error)
+kmr_err kmr_ctl_undo_space_reserve(const char *vm, uint64_t bytes)
 {
     g_autofree char *path = g_strdup_printf(FILE_PATH, vm);
     KMR_CTL_FD_AUTO int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
@@ -35,11 +35,10 @@ int kmr_ctl_undo_space_reserve(const char *vm, uint64_t bytes, char **ret_error)
         return 0;
     }
     unlink(path);
-    return kmr_ctl_error_set(ret_error, err,
-                             "cannot reserve %" PRIu64
-                             " MiB in " KMR_SAVED_STATE_DIR
-                             " on %s, which %s needs to go back: %s",
-                             size >> 20, g_get_host_name(), vm, strerror(-err));
+    return kmr_ctl_fail(err,
+                        "cannot reserve %" PRIu64 " MiB in " KMR_SAVED_STATE_DIR
+                        " on %s, which %s needs to go back: %s",
+                        size >> 20, g_get_host_name(), vm, strerror(-err));
 }
 
 bool kmr_ctl_undo_space_spend(const char *vm)

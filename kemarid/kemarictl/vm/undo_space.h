@@ -11,9 +11,10 @@
 
 #include <stdint.h>
 
+#include "kemarictl/util/error.h"
+
 /* Reserves `bytes`, and a margin for small files. Follows error.h. */
-int kmr_ctl_undo_space_reserve(const char *vm, uint64_t bytes,
-                               char **ret_error);
+kmr_err kmr_ctl_undo_space_reserve(const char *vm, uint64_t bytes);
 
 /* Returns how much a reservation of `bytes` takes, with its margin. */
 uint64_t kmr_ctl_undo_space_size(uint64_t bytes);

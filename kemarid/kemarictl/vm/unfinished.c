@@ -37,8 +37,7 @@ static const char query[] = KMR_CTL_CIB_RESOURCES
 
 /* ---- The record ---- */
 
-int kmr_ctl_unfinished_record(const struct kmr_ctl_unfinished *unfinished,
-                              char **ret_error)
+kmr_err kmr_ctl_unfinished_record(const struct kmr_ctl_unfinished *unfinished)
 {
     g_autofree char *lines =
         g_strdup_printf("%u %d\n%s\n%s\n%s\n%s", unfinished->kind,
@@ -50,16 +49,16 @@ int kmr_ctl_unfinished_record(const struct kmr_ctl_unfinished *unfinished,
                                            "type='vm' description='%s'/>",
                                            unfinished->vm, encoded);
 
-    return kmr_ctl_cib_merge(xml, ret_error);
+    return kmr_ctl_cib_merge(xml);
 }
 
-int kmr_ctl_unfinished_forget(const char *vm, char **ret_error)
+kmr_err kmr_ctl_unfinished_forget(const char *vm)
 {
     g_autofree char *path = g_strdup_printf(KMR_CTL_CIB_RESOURCES
                                             "/template[@id='" RECORD_ID "%s']",
                                             vm);
 
-    return kmr_ctl_cib_delete(path, ret_error);
+    return kmr_ctl_cib_delete(path);
 }
 
 /* Returns why the record is unusable, as a text to g_free(), or NULL. */
@@ -169,7 +168,7 @@ static void add_restore(GHashTable *all, const xmlNode *primitive)
 }
 
 /* Gets a table of struct kmr_ctl_unfinished, by the VM's name. */
-static int read_all(GHashTable **ret_all, char **ret_error)
+static kmr_err read_all(GHashTable **ret_all)
 {
     json_auto_t *sites = NULL;
     char id[KMR_CTL_RESOURCE_ID_MAX], node[KMR_NODE_MAX];
@@ -178,12 +177,9 @@ static int read_all(GHashTable **ret_all, char **ret_error)
     GHashTable *all;
     xmlDoc *doc;
     size_t i;
-    int err;
 
-    if ((err = kmr_ctl_site_record_list(&sites, ret_error)) ||
-        (err = kmr_ctl_cib_query(query, &doc, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_site_record_list(&sites));
+    TRY(kmr_ctl_cib_query(query, &doc));
     all = g_hash_table_new_full(g_str_hash, g_str_equal, NULL, g_free);
     first = xmlFirstElementChild(xmlDocGetRootElement(doc));
     for (n = first; n; n = n->next) {
@@ -221,11 +217,11 @@ static int read_all(GHashTable **ret_all, char **ret_error)
 
 /* ---- The readers ---- */
 
-int kmr_ctl_unfinished_get(const char *vm, struct kmr_ctl_unfinished *ret_found,
-                           char **ret_error)
+kmr_err kmr_ctl_unfinished_get(const char *vm,
+                               struct kmr_ctl_unfinished *ret_found)
 {
     g_autoptr(GHashTable) all = NULL;
-    int err = read_all(&all, ret_error);
+    int err = read_all(&all);
 
     if (!err) {
         const struct kmr_ctl_unfinished *found = g_hash_table_lookup(all, vm);
@@ -285,7 +281,7 @@ static json_t *list(void)
     g_autoptr(GList) vms = NULL;
     json_t *array;
 
-    if (read_all(&all, NULL) != 0) {
+    if (QUIETLY(read_all(&all)) != 0) {
         return NULL;
     }
     array = json_array();
@@ -296,7 +292,7 @@ static json_t *list(void)
 
         /* The command may have ended between the query and the lock's test. */
         if (!entry.running) {
-            kmr_ctl_unfinished_get(vm->data, &entry, NULL);
+            QUIETLY(kmr_ctl_unfinished_get(vm->data, &entry));
         }
         if (entry.kind) {
             json_array_append_new(array, to_json(&entry));

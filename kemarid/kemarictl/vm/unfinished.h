@@ -17,6 +17,7 @@
 #include <jansson.h>
 
 #include "core/ownership_record.h"
+#include "kemarictl/util/error.h"
 
 /* The values are stored. Of two markers, the lower one is finished first. */
 enum kmr_ctl_unfinished_kind {
@@ -51,8 +52,8 @@ struct kmr_ctl_unfinished {
 };
 
 /* Gets the unfinished operation of `vm`, which may have the kind 0. */
-int kmr_ctl_unfinished_get(const char *vm, struct kmr_ctl_unfinished *ret_found,
-                           char **ret_error);
+kmr_err kmr_ctl_unfinished_get(const char *vm,
+                               struct kmr_ctl_unfinished *ret_found);
 
 /*
  * Returns those of all VMs (docs/interfaces.md), or NULL if Pacemaker does
@@ -64,8 +65,7 @@ json_t *kmr_ctl_unfinished_cached(void);
 char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished);
 
 /* These create or replace a record, and delete it. Hold the VM's lock. */
-int kmr_ctl_unfinished_record(const struct kmr_ctl_unfinished *unfinished,
-                              char **ret_error);
-int kmr_ctl_unfinished_forget(const char *vm, char **ret_error);
+kmr_err kmr_ctl_unfinished_record(const struct kmr_ctl_unfinished *unfinished);
+kmr_err kmr_ctl_unfinished_forget(const char *vm);
 
 #endif

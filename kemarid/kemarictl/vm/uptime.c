@@ -12,15 +12,15 @@
 #include "kemarictl/vm/pair_status.h"
 
 /* Adds the guest of `pair`. Its boot is "" if the log no longer has that. */
-static int add_guest(json_t *guests, const struct kmr_info_status *status,
-                     const struct kmr_info_pair *pair, char **ret_error)
+static kmr_err add_guest(json_t *guests, const struct kmr_info_status *status,
+                         const struct kmr_info_pair *pair)
 {
     const char *vm = pair->name, *boot = "";
     json_auto_t *events = NULL;
     const json_t *event;
     size_t i;
     int err = kmr_ctl_client_call(KMR_ARGV("events", vm),
-                                  KMR_CTL_CLIENT_WAIT_MS, &events, ret_error);
+                                  KMR_CTL_CLIENT_WAIT_MS, &events);
 
     json_array_foreach(events, i, event) {
         if (kmr_ctl_json_is(event, "to", kmr_phase_text(KMR_PHASE_BOOTING))) {
@@ -34,10 +34,10 @@ static int add_guest(json_t *guests, const struct kmr_info_status *status,
     return err;
 }
 
-int kmr_ctl_uptime_begin(const char *vm, json_t **ret_guests, char **ret_error)
+kmr_err kmr_ctl_uptime_begin(const char *vm, json_t **ret_guests)
 {
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
-    int err = kmr_ctl_client_get_status(NULL, &status, ret_error);
+    int err = kmr_ctl_client_get_status(NULL, &status);
 
     *ret_guests = json_object();
     if (err) {
@@ -47,7 +47,7 @@ int kmr_ctl_uptime_begin(const char *vm, json_t **ret_guests, char **ret_error)
         if (!err && (!vm || g_str_equal(pair->name, vm)) &&
             !kmr_ctl_pair_status_is(pair, "stopped") &&
             !kmr_ctl_pair_status_is(pair, "failed")) {
-            err = add_guest(*ret_guests, status, pair, ret_error);
+            err = add_guest(*ret_guests, status, pair);
         }
     }
     return err;
@@ -59,19 +59,18 @@ static bool differs(const json_t *before, const json_t *now, const char *key)
 }
 
 /* `now` is NULL if the guest is down. */
-static int compare(const char *vm, const json_t *before, const json_t *now,
-                   char **ret_error)
+static kmr_err compare(const char *vm, const json_t *before, const json_t *now)
 {
     if (!now ||
         (*kmr_ctl_json_str(now, "boot") && differs(before, now, "boot"))) {
-        return kmr_ctl_error_set(ret_error, -ESRCH,
-                                 "the guest of %s has stopped meanwhile; "
-                                 "see: kemarictl events %s",
-                                 vm, vm);
+        return kmr_ctl_fail(-ESRCH,
+                            "the guest of %s has stopped meanwhile; "
+                            "see: kemarictl events %s",
+                            vm, vm);
     }
     if (differs(before, now, "qemu") && differs(before, now, "connected")) {
-        return kmr_ctl_error_set(
-            ret_error, -ENODATA,
+        return kmr_ctl_fail(
+            -ENODATA,
             "cannot tell whether %s has moved or rebooted, because this node's "
             "kemarid was down or without quorum; on another node, see: "
             "kemarictl events %s",
@@ -80,20 +79,16 @@ static int compare(const char *vm, const json_t *before, const json_t *now,
     return 0;
 }
 
-int kmr_ctl_uptime_check(json_t *guests, char **ret_error)
+kmr_err kmr_ctl_uptime_check(json_t *guests)
 {
     const json_t *before;
     const char *vm;
 
     json_object_foreach(guests, vm, before) {
         json_auto_t *running = NULL;
-        int err;
 
-        if ((err = kmr_ctl_uptime_begin(vm, &running, ret_error)) ||
-            (err = compare(vm, before, json_object_get(running, vm),
-                           ret_error))) {
-            return err;
-        }
+        TRY(kmr_ctl_uptime_begin(vm, &running));
+        TRY(compare(vm, before, json_object_get(running, vm)));
     }
     return 0;
 }

@@ -10,17 +10,19 @@
 
 #include <jansson.h>
 
+#include "kemarictl/util/error.h"
+
 /*
  * Notes the last boot of the guest `vm` if it runs, or with NULL that of each
  * running guest. `*ret_guests` is for json_decref(), also after an error.
  */
-int kmr_ctl_uptime_begin(const char *vm, json_t **ret_guests, char **ret_error);
+kmr_err kmr_ctl_uptime_begin(const char *vm, json_t **ret_guests);
 
 /*
  * Fails with -ESRCH if one of these guests has stopped since. Fails with
  * -ENODATA if one has a new QEMU, and the local event log may have missed its
  * boot. NULL means no guests.
  */
-int kmr_ctl_uptime_check(json_t *guests, char **ret_error);
+kmr_err kmr_ctl_uptime_check(json_t *guests);
 
 #endif

@@ -81,11 +81,11 @@ static char *checksum(const char *xml)
     return g_compute_checksum_for_string(G_CHECKSUM_SHA256, xml, -1);
 }
 
-int kmr_ctl_virtual_domain_forget(const char *vm, char **ret_error)
+kmr_err kmr_ctl_virtual_domain_forget(const char *vm)
 {
     g_autofree char *path = g_strdup_printf("/cib/configuration/" RECORD, vm);
 
-    return kmr_ctl_cib_delete(path, ret_error);
+    return kmr_ctl_cib_delete(path);
 }
 
 /* ---- Queries ---- */
@@ -110,48 +110,45 @@ static xmlNode *find_next(const xmlNode *after, const char *vm)
     return !next || manages(next, vm) ? next : find_next(next, vm);
 }
 
-static int check_return(const xmlNode *config, const struct kmr_ctl_vm *vm,
-                        const char *id, char **ret_error)
+static kmr_err check_return(const xmlNode *config, const struct kmr_ctl_vm *vm,
+                            const char *id)
 {
     if (strcmp(id, vm->resource.id) != 0 &&
         kmr_xml_findf(config, "resources//*[@id='%s']", id)) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
+        return kmr_ctl_fail(
+            -EEXIST,
             "%s cannot return to VirtualDomain, because another resource has "
             "the ID %s now; delete that one",
             vm->name, id);
     }
-    return kmr_ctl_constraints_check_movable(config, vm->resource.clone,
-                                             ret_error);
+    return kmr_ctl_constraints_check_movable(config, vm->resource.clone);
 }
 
-int kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id,
-                                 char **ret_error)
+kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    int err = kmr_ctl_cib_read(&cib, ret_error);
+    int err = kmr_ctl_cib_read(&cib);
     g_autoptr(xmlDoc) record = read_record(cib.config, vm->name);
     const xmlNode *present = find_next(cib.config, vm->name);
     g_autofree char *id = id_of(present ? present : former(record));
     g_autofree char *second = id_of(find_next(present, vm->name));
 
     if (second || (present && vm->has_resource)) {
-        return kmr_ctl_error_set(ret_error, -EEXIST,
-                                 "both %s and %s manage %s; remove one of them",
-                                 id, second ? second : vm->resource.id,
-                                 vm->name);
+        return kmr_ctl_fail(-EEXIST,
+                            "both %s and %s manage %s; remove one of them", id,
+                            second ? second : vm->resource.id, vm->name);
     }
     if (kmr_xml_findf(cib.config, IN_MAINTENANCE, vm->node)) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        return kmr_ctl_fail(
+            -EBUSY,
             "Pacemaker starts nothing on %s in maintenance mode; "
             "end that first",
             vm->node);
     }
     if (present) {
-        err = kmr_ctl_constraints_check_promotable(cib.config, id, ret_error);
+        err = kmr_ctl_constraints_check_promotable(cib.config, id);
     } else if (id) {
-        err = check_return(cib.config, vm, id, ret_error);
+        err = check_return(cib.config, vm, id);
     }
     if (!err) {
         *ret_id = g_steal_pointer(&id);
@@ -159,50 +156,45 @@ int kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id,
     return err;
 }
 
-int kmr_ctl_virtual_domain_is_moving(const char *vm, char **ret_error)
+kmr_err kmr_ctl_virtual_domain_is_moving(const char *vm)
 {
     g_autofree char *condition =
         g_strdup_printf(ONLINE "/@uname=" KMR_CTL_PLACEHOLDER_NODE, vm);
 
-    return kmr_ctl_cib_test(condition, ret_error);
+    return kmr_ctl_cib_test(condition);
 }
 
 /* ---- The beginning of a transfer ---- */
 
 /* Pacemaker forgets the resource's state, and probes it where it may. */
-static int refresh(const char *id, char **ret_error)
+static kmr_err refresh(const char *id)
 {
     return kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh",
                                         "--resource", id),
-                               NULL, REFRESH_TIMEOUT_MS, NULL, ret_error);
+                               NULL, REFRESH_TIMEOUT_MS, NULL);
 }
 
 /*
  * Pacemaker stops a deleted resource that it believes to be active, even an
  * unmanaged one. So it first has to forget the resource, and not probe it.
  */
-static int delete_running(struct kmr_ctl_cib *cib, xmlNode *primitive,
-                          const char *placeholder, char **ret_error)
+static kmr_err delete_running(struct kmr_ctl_cib *cib, xmlNode *primitive,
+                              const char *placeholder)
 {
     g_autofree char *id = id_of(primitive);
     g_autofree char *ban_id = g_strconcat(placeholder, "-ban", NULL);
     xmlNode *ban = kmr_ctl_constraints_pin(cib->config, ban_id, id, "#none");
-    int err;
 
     kmr_xml_set(ban, "resource-discovery", "never");
     kmr_ctl_constraints_move(cib->config, id, placeholder);
-    if ((err = kmr_ctl_cib_wait("finish an action of", id, ret_error,
-                                "not(" ONLINE "/" HISTORY "[@op-status=-1])",
-                                id)) ||
-        (err = kmr_ctl_cib_commit(cib, ret_error)) ||
-        (err = refresh(id, ret_error)) ||
-        (err = kmr_ctl_cib_wait("forget", id, ret_error,
-                                "not(" ONLINE "/" HISTORY ")", id))) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_wait("finish an action of", id,
+                         "not(" ONLINE "/" HISTORY "[@op-status=-1])", id));
+    TRY(kmr_ctl_cib_commit(cib));
+    TRY(refresh(id));
+    TRY(kmr_ctl_cib_wait("forget", id, "not(" ONLINE "/" HISTORY ")", id));
     kmr_xml_drop(ban);
     kmr_xml_drop(primitive);
-    return kmr_ctl_cib_commit(cib, ret_error);
+    return kmr_ctl_cib_commit(cib);
 }
 
 /*
@@ -234,15 +226,15 @@ static bool has_stale_disks(const xmlNode *primitive, const char *xml)
     return stale;
 }
 
-int kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
-                                 const struct kmr_ctl_transfer *transfer,
-                                 const char *xml, char **ret_error)
+kmr_err kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
+                                     const struct kmr_ctl_transfer *transfer,
+                                     const char *xml)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     g_autofree char *placeholder =
         g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm->name);
     g_autofree char *sum = checksum(xml);
-    int err = kmr_ctl_cib_read(&cib, ret_error);
+    int err = kmr_ctl_cib_read(&cib);
     g_autoptr(xmlDoc) record = read_record(cib.config, vm->name);
     xmlNode *present = find_next(cib.config, vm->name), *root;
 
@@ -261,29 +253,26 @@ int kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
         write_record(cib.config, vm->name, record);
         kmr_ctl_cib_set_meta(present, "is-managed", "false");
     }
-    if ((err = kmr_ctl_placeholder_start(&cib, vm->name, vm->node,
-                                         transfer->running, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_placeholder_start(&cib, vm->name, vm->node, transfer->running));
     if (present) {
         puts("Removing the VirtualDomain resource");
-        return delete_running(&cib, present, placeholder, ret_error);
+        return delete_running(&cib, present, placeholder);
     }
     kmr_ctl_constraints_move(cib.config, vm->resource.clone, placeholder);
     if (vm->resource.clone[0]) {
         kmr_ctl_constraints_opt_in(cib.config, vm->resource.clone, vm->node);
     }
-    return kmr_ctl_cib_commit(&cib, ret_error);
+    return kmr_ctl_cib_commit(&cib);
 }
 
 /* ---- Its end ---- */
 
-int kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
-                                   const struct kmr_ctl_transfer *transfer,
-                                   bool enabled, char **ret_error)
+kmr_err kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
+                                       const struct kmr_ctl_transfer *transfer,
+                                       bool enabled)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    int err = kmr_ctl_cib_read(&cib, ret_error);
+    int err = kmr_ctl_cib_read(&cib);
     g_autoptr(xmlDoc) record = read_record(cib.config, vm->name);
     xmlNode *root = xmlDocGetRootElement(record);
     g_autofree char *file =
@@ -304,7 +293,7 @@ int kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
     kmr_ctl_cib_set_meta(former(record), "target-role",
                          enabled ? NULL : "Stopped");
     write_record(cib.config, vm->name, record);
-    if ((err = kmr_ctl_cib_commit(&cib, ret_error)) || !outdated) {
+    if ((err = kmr_ctl_cib_commit(&cib)) || !outdated) {
         return err;
     }
     printf("Writing the present definition to %s\n", file);
@@ -313,25 +302,24 @@ int kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
                                         G_FILE_SET_CONTENTS_DURABLE,
                                     0600, &error)
                ? 0
-               : kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
+               : kmr_ctl_fail(-EIO, "%s", error->message);
 }
 
 /* A needless refresh would restart the dependents that it may still have. */
-static int refresh_if_stale(const char *id, char **ret_error)
+static kmr_err refresh_if_stale(const char *id)
 {
     g_autofree char *condition =
         g_strdup_printf(ONLINE "/" HISTORY "[../@type!='VirtualDomain']", id);
-    int stale = kmr_ctl_cib_test(condition, ret_error);
+    int stale = kmr_ctl_cib_test(condition);
 
-    return stale > 0 ? refresh(id, ret_error) : stale;
+    return stale > 0 ? refresh(id) : stale;
 }
 
 /*
  * The resource is unmanaged until its probe has found the guest. With the old
  * history of its ID, Pacemaker could otherwise start a second one.
  */
-static int restore(struct kmr_ctl_cib *cib, const char *vm, xmlDoc *record,
-                   char **ret_error)
+static kmr_err restore(struct kmr_ctl_cib *cib, const char *vm, xmlDoc *record)
 {
     xmlNode *resources = kmr_xml_child(cib->config, "resources");
     g_autofree char *id = id_of(former(record));
@@ -340,22 +328,18 @@ static int restore(struct kmr_ctl_cib *cib, const char *vm, xmlDoc *record,
         g_strdup_printf("*/*[@id='" KMR_CTL_PLACEHOLDER_ID "-ban']", vm);
     g_autofree char *node =
         kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(record), "@pin"));
-    int err;
 
     printf("Restoring the VirtualDomain resource %s\n", id);
     kmr_ctl_cib_set_meta(kmr_ctl_cib_put_copy(resources, former(record)),
                          "is-managed", "false");
     kmr_xml_drop_all(cib->config, ban);
-    if ((err = kmr_ctl_cib_commit(cib, ret_error)) ||
-        (err = refresh_if_stale(id, ret_error)) ||
-        (err =
-             kmr_ctl_cib_wait("probe", id, ret_error,
-                              "not(" ONLINE "[@uname=" KMR_CTL_PLACEHOLDER_NODE
-                              "][not(" HISTORY "[@op-status!=-1]"
-                              "[../@type='VirtualDomain'])])",
-                              vm, id))) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_commit(cib));
+    TRY(refresh_if_stale(id));
+    TRY(kmr_ctl_cib_wait("probe", id,
+                         "not(" ONLINE "[@uname=" KMR_CTL_PLACEHOLDER_NODE
+                         "][not(" HISTORY "[@op-status!=-1]"
+                         "[../@type='VirtualDomain'])])",
+                         vm, id));
     kmr_ctl_cib_put_copy(resources, former(record));
     kmr_xml_drop(kmr_xml_findf(cib->config, RECORD, vm));
     if (node) {
@@ -385,10 +369,10 @@ static void inherit(xmlNode *clone, const xmlNode *former, const char *vm)
     kmr_xml_drop_all(clone, pin);
 }
 
-int kmr_ctl_virtual_domain_end(const char *vm, char **ret_error)
+kmr_err kmr_ctl_virtual_domain_end(const char *vm)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    int err = kmr_ctl_cib_read(&cib, ret_error);
+    int err = kmr_ctl_cib_read(&cib);
     g_autoptr(xmlDoc) record = read_record(cib.config, vm);
     xmlNode *clone = kmr_xml_findf(cib.config,
                                    "resources/clone[" KMR_CTL_CIB_VM
@@ -402,9 +386,9 @@ int kmr_ctl_virtual_domain_end(const char *vm, char **ret_error)
     }
     if (clone) {
         inherit(clone, former(record), vm);
-    } else if ((err = restore(&cib, vm, record, ret_error))) {
+    } else if ((err = restore(&cib, vm, record))) {
         return err;
     }
     kmr_ctl_placeholder_end(cib.config, vm, heir);
-    return kmr_ctl_cib_commit(&cib, ret_error);
+    return kmr_ctl_cib_commit(&cib);
 }

@@ -11,6 +11,7 @@
  * a VM that has never had such a resource.
  */
 
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/transfer.h"
 #include "kemarictl/vm/vm.h"
 
@@ -18,36 +19,36 @@
  * Gets the ID of the VirtualDomain resource that the VM has, or had before its
  * adoption, to g_free(), or NULL. Fails if the transfer is impossible.
  */
-int kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id,
-                                 char **ret_error);
+kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm,
+                                     char **ret_id);
 
 /*
  * Begins a transfer of a guest whose definition in the cluster is `xml`. A
  * VirtualDomain resource is recorded and deleted.
  */
-int kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
-                                 const struct kmr_ctl_transfer *transfer,
-                                 const char *xml, char **ret_error);
+kmr_err kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
+                                     const struct kmr_ctl_transfer *transfer,
+                                     const char *xml);
 
 /*
  * Records how the VM returns to VirtualDomain, and rewrites the resource's
  * `config` file if that is outdated. The resource is `enabled`, or else
  * stopped. It is pinned if other nodes may have stale disks or a stale file.
  */
-int kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
-                                   const struct kmr_ctl_transfer *transfer,
-                                   bool enabled, char **ret_error);
+kmr_err kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
+                                       const struct kmr_ctl_transfer *transfer,
+                                       bool enabled);
 
 /*
  * Ends a transfer. Kemari's resource gets the constraints, if it exists.
  * Otherwise the VirtualDomain resource is restored.
  */
-int kmr_ctl_virtual_domain_end(const char *vm, char **ret_error);
+kmr_err kmr_ctl_virtual_domain_end(const char *vm);
 
 /* Returns 1 if a transfer has begun and its node is online, 0 or -errno. */
-int kmr_ctl_virtual_domain_is_moving(const char *vm, char **ret_error);
+kmr_err kmr_ctl_virtual_domain_is_moving(const char *vm);
 
 /* Deletes the record of the former resource. */
-int kmr_ctl_virtual_domain_forget(const char *vm, char **ret_error);
+kmr_err kmr_ctl_virtual_domain_forget(const char *vm);
 
 #endif

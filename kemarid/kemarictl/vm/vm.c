@@ -95,21 +95,20 @@ static void read_replicas(struct kmr_ctl_vm *vm)
     }
 }
 
-int kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm)
 {
     struct kmr_info_status *status = NULL;
     const struct kmr_info_pair *pair;
-    int err = kmr_ctl_client_get_status(vm->name, &status, NULL);
+    int err = QUIETLY(kmr_ctl_client_get_status(vm->name, &status));
 
     if (!vm->pair) {
         vm->pair = kmr_ctl_pair_status_none();
     }
     if (err < 0) {
-        return kmr_ctl_error_set(ret_error, err, "%s",
-                                 kmr_ctl_client_strerror(err));
+        return kmr_ctl_fail(err, "%s", kmr_ctl_client_strerror(err));
     }
     /* kemarid does not know a VM that Pacemaker has never started. */
-    if (err && (err = kmr_ctl_client_get_status(NULL, &status, ret_error))) {
+    if (err && (err = kmr_ctl_client_get_status(NULL, &status))) {
         return err;
     }
     pair = KMR_INFO_FIND(status->pairs, name, vm->name);
@@ -130,34 +129,24 @@ int kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm, char **ret_error)
 }
 
 /* Turns the result -ENOENT of a lookup into a success. */
-static int optional(int err, bool *ret_found, char **error)
+static kmr_err optional(int err, bool *ret_found)
 {
     *ret_found = err == 0;
-    if (err == -ENOENT && error) {
-        g_clear_pointer(error, g_free);
-    }
     return err == -ENOENT ? 0 : err;
 }
 
-int kmr_ctl_vm_load(struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_load(struct kmr_ctl_vm *vm)
 {
-    int err;
-
     vm->resource = (struct kmr_ctl_vm_resource){ 0 };
     vm->site = (struct kmr_ctl_site){ 0 };
     g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
-    if ((err = optional(kmr_ctl_vm_resource_get(vm->name, &vm->resource,
-                                                ret_error),
-                        &vm->has_resource, ret_error)) ||
-        (err =
-             optional(kmr_ctl_site_record_load(vm->name, &vm->site, ret_error),
-                      &vm->has_site, ret_error)) ||
-        (err = kmr_ctl_unfinished_get(vm->name, &vm->unfinished, ret_error))) {
-        return err;
-    }
+    TRY(optional(kmr_ctl_vm_resource_get(vm->name, &vm->resource),
+                 &vm->has_resource));
+    TRY(optional(kmr_ctl_site_record_load(vm->name, &vm->site), &vm->has_site));
+    TRY(kmr_ctl_unfinished_get(vm->name, &vm->unfinished));
     /* A damaged definition must not prevent a stop, or its own replacement. */
-    kmr_ctl_definition_get(vm->name, &vm->definition, NULL);
-    return kmr_ctl_vm_refresh(vm, ret_error);
+    QUIETLY(kmr_ctl_definition_get(vm->name, &vm->definition));
+    return kmr_ctl_vm_refresh(vm);
 }
 
 void kmr_ctl_vm_clear(struct kmr_ctl_vm *vm)
@@ -185,30 +174,29 @@ bool kmr_ctl_vm_await_hashing(const struct kmr_ctl_vm *vm,
 
 /* ---- What a command needs ---- */
 
-static int require_definition(struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err require_definition(struct kmr_ctl_vm *vm)
 {
-    return vm->definition
-               ? 0
-               : kmr_ctl_definition_get(vm->name, &vm->definition, ret_error);
+    return vm->definition ? 0
+                          : kmr_ctl_definition_get(vm->name, &vm->definition);
 }
 
 /* kemarid learns of the replicas only when Pacemaker starts the resource. */
-static int check_first_boot(const struct kmr_ctl_vm *vm, char **ret_error)
+static kmr_err check_first_boot(const struct kmr_ctl_vm *vm)
 {
     g_autofree char *metadata = g_strdup_printf(REPLICA_FILE, vm->name);
     const char *origin = vm->definition->origin;
 
     if (!origin || access(metadata, F_OK) == 0) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
+        return kmr_ctl_fail(
+            -ESTALE,
             "kemarid on %s does not know which replica of %s is current; "
             "first run: kemarictl start %s",
             vm->node, vm->name, vm->name);
     }
     return strcmp(origin, vm->node) == 0
                ? 0
-               : kmr_ctl_error_set(
-                     ret_error, -ESTALE,
+               : kmr_ctl_fail(
+                     -ESTALE,
                      "%s is not the origin of %s; run this command on %s",
                      vm->node, vm->name, origin);
 }
@@ -218,7 +206,7 @@ static char *advise(struct kmr_ctl_vm *vm)
 {
     const char *node = vm->generation == 0 ? vm->definition->origin : NULL;
 
-    kmr_ctl_vm_refresh(vm, NULL);
+    QUIETLY(kmr_ctl_vm_refresh(vm));
     for (unsigned i = 0; i < vm->replica_count; i++) {
         const struct kmr_ctl_replica *each = &vm->replicas[i];
 
@@ -244,16 +232,17 @@ static int ask_about_boot(const struct kmr_ctl_vm *vm, char **ret_obstacle)
 
     while (err == EX_TEMPFAIL && kmr_ctl_wait_next(&wait)) {
         g_clear_pointer(ret_obstacle, g_free);
-        err = kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name),
-                                  INSPECT_TIMEOUT_MS, NULL, ret_obstacle);
-        if (err == EX_TEMPFAIL && kmr_ctl_vm_refresh(&now, NULL) == 0) {
+        err = CATCH(ret_obstacle,
+                    kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name),
+                                        INSPECT_TIMEOUT_MS, NULL));
+        if (err == EX_TEMPFAIL && QUIETLY(kmr_ctl_vm_refresh(&now)) == 0) {
             kmr_ctl_vm_await_hashing(&now, &wait);
         }
     }
     return err;
 }
 
-int kmr_ctl_vm_check_no_writer(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_check_no_writer(const struct kmr_ctl_vm *vm)
 {
     g_autofree char *obstacle = NULL;
     int err;
@@ -266,117 +255,110 @@ int kmr_ctl_vm_check_no_writer(const struct kmr_ctl_vm *vm, char **ret_error)
     if (err == 0 || err == KMR_CTL_FAILED) {
         return 0;
     }
-    return kmr_ctl_error_set(ret_error, -EBUSY, "%s; see: kemarictl status %s",
-                             obstacle, vm->name);
+    return kmr_ctl_fail(-EBUSY, "%s; see: kemarictl status %s", obstacle,
+                        vm->name);
 }
 
-int kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm)
 {
     g_autofree char *obstacle = NULL, *advice = NULL;
     int err;
 
     if (vm->primary[0] && !vm->runs_here) {
-        return kmr_ctl_error_set(ret_error, -EREMOTE,
-                                 "%s runs on %s; run this command on %s",
-                                 vm->name, vm->primary, vm->primary);
+        return kmr_ctl_fail(-EREMOTE, "%s runs on %s; run this command on %s",
+                            vm->name, vm->primary, vm->primary);
     }
-    if ((err = require_definition(vm, ret_error)) ||
+    if ((err = require_definition(vm)) ||
         (vm->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
-         !vm->replicated && (err = check_first_boot(vm, ret_error))) ||
+         !vm->replicated && (err = check_first_boot(vm))) ||
         !vm->pair->present) {
         return err;
     }
     if ((err = ask_about_boot(vm, &obstacle)) <= 0) {
-        return err ? kmr_ctl_error_set(ret_error, err, "%s", obstacle) : 0;
+        return err ? kmr_ctl_fail(err, "%s", obstacle) : 0;
     }
     advice = advise(vm);
-    return kmr_ctl_error_set(ret_error,
-                             err == KMR_CTL_FAILED ? -ESTALE : -EBUSY,
-                             "%s could not boot on %s: %s; %s", vm->name,
-                             vm->node, obstacle, advice);
+    return kmr_ctl_fail(err == KMR_CTL_FAILED ? -ESTALE : -EBUSY,
+                        "%s could not boot on %s: %s; %s", vm->name, vm->node,
+                        obstacle, advice);
 }
 
-int kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm)
 {
-    return vm->runs_here ? 0 : kmr_ctl_vm_check_images(vm, ret_error);
+    return vm->runs_here ? 0 : kmr_ctl_vm_check_images(vm);
 }
 
-int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error)
+kmr_err kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs)
 {
     const char *name = vm->name;
     int err = 0;
 
     if (needs && !vm->pair->present && !vm->has_resource && !vm->definition) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "no such VM: %s; see: kemarictl status --all",
-                                 kmr_ctl_domain_name(name));
+        return kmr_ctl_fail(-ENOENT,
+                            "no such VM: %s; see: kemarictl status --all",
+                            kmr_ctl_domain_name(name));
     }
     if ((needs & KMR_CTL_NEEDS_GUEST) && !vm->primary[0]) {
-        return kmr_ctl_error_set(
-            ret_error, -ESRCH,
+        return kmr_ctl_fail(
+            -ESRCH,
             vm->has_resource && !vm->resource.enabled
                 ? "%s is not running; first run: kemarictl start %s"
                 : "%s is not running; see: kemarictl status %s",
             name, name);
     }
     if ((needs & KMR_CTL_NEEDS_RESOURCE) && !vm->resource.managed) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        return kmr_ctl_fail(
+            -EBUSY,
             vm->has_resource
                 ? "Pacemaker does not manage %s; end the maintenance first"
                 : "%s has no Pacemaker resource; see: kemarictl start --help",
             name);
     }
     if (needs & KMR_CTL_NEEDS_SITE) {
-        err = vm->has_site
-                  ? 0
-                  : kmr_ctl_site_record_load(name, &vm->site, ret_error);
-        err = err ? err
-                  : kmr_ctl_site_record_require_usable(&vm->site, ret_error);
+        err = vm->has_site ? 0 : kmr_ctl_site_record_load(name, &vm->site);
+        err = err ? err : kmr_ctl_site_record_require_usable(&vm->site);
     }
     if (!err && (needs & KMR_CTL_NEEDS_DEFINITION)) {
-        err = require_definition(vm, ret_error);
+        err = require_definition(vm);
     }
-    return !err && (needs & KMR_CTL_NEEDS_DATA)
-               ? kmr_ctl_vm_check_data(vm, ret_error)
-               : err;
+    return !err && (needs & KMR_CTL_NEEDS_DATA) ? kmr_ctl_vm_check_data(vm)
+                                                : err;
 }
 
-int kmr_ctl_vm_require_stopped(struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_require_stopped(struct kmr_ctl_vm *vm)
 {
     if (vm->primary[0] || vm->resource.enabled || vm->resource.active) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "%s is %s; first run: kemarictl stop %s",
-                                 vm->name,
-                                 vm->primary[0] ? "running" : "not stopped",
-                                 vm->name);
+        return kmr_ctl_fail(-EBUSY, "%s is %s; first run: kemarictl stop %s",
+                            vm->name,
+                            vm->primary[0] ? "running" : "not stopped",
+                            vm->name);
     }
-    return kmr_ctl_vm_require(vm, vm->has_resource ? KMR_CTL_NEEDS_RESOURCE : 0,
-                              ret_error);
+    return kmr_ctl_vm_require(vm,
+                              vm->has_resource ? KMR_CTL_NEEDS_RESOURCE : 0);
 }
 
 /* ---- Steps ---- */
 
-int kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm)
 {
     int err = kmr_ctl_client_call(KMR_ARGV("choose-replica", vm->name),
-                                  INSPECT_TIMEOUT_MS, NULL, ret_error);
+                                  INSPECT_TIMEOUT_MS, NULL);
 
-    return kmr_ctl_error_prefix(ret_error, err,
+    return kmr_ctl_error_prefix(err,
                                 "cannot replace the ownership record of %s: ",
                                 vm->name);
 }
 
-int kmr_ctl_vm_clear_failures(const struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_clear_failures(const struct kmr_ctl_vm *vm)
 {
     return !vm->resource.failure[0] || vm->primary[0]
                ? 0
                : kmr_ctl_program_run(KMR_ARGV("crm_resource", "--cleanup",
                                               "--resource", vm->resource.id),
-                                     NULL, CLEANUP_TIMEOUT_MS, NULL, ret_error);
+                                     NULL, CLEANUP_TIMEOUT_MS, NULL);
 }
 
-int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = RESOURCE_TIMEOUT_MS };
     uint64_t explained_ms = kmr_now_ms();
@@ -388,12 +370,11 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
     if (!vm->primary[0]) {
         printf("%s: booting\n", vm->name);
     }
-    err = kmr_ctl_boot_time_allow(vm->name, false, &boot_ms, ret_error);
-    err = err ? err : kmr_ctl_vm_resource_enable(vm->name, true, ret_error);
-    while (
-        !err && kmr_ctl_wait_next(&wait) &&
-        !(err = kmr_ctl_vm_resource_get(vm->name, &vm->resource, ret_error))) {
-        bool answers = kmr_ctl_vm_refresh(vm, NULL) == 0;
+    err = kmr_ctl_boot_time_allow(vm->name, false, &boot_ms);
+    err = err ? err : kmr_ctl_vm_resource_enable(vm->name, true);
+    while (!err && kmr_ctl_wait_next(&wait) &&
+           !(err = kmr_ctl_vm_resource_get(vm->name, &vm->resource))) {
+        bool answers = QUIETLY(kmr_ctl_vm_refresh(vm)) == 0;
 
         if (vm->resource.running) {
             return 0;
@@ -425,12 +406,14 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
             kmr_ctl_wait_progress(&wait, "  %s", obstacle);
         }
     }
-    return err ? err
-               : kmr_ctl_error_set(
-                     ret_error, -ETIMEDOUT,
-                     "%s is enabled, but has not started%s%s; see: kemarictl "
-                     "status %s",
-                     vm->name, *obstacle ? ": " : "", obstacle, vm->name);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(
+        -ETIMEDOUT,
+        "%s is enabled, but has not started%s%s; see: kemarictl "
+        "status %s",
+        vm->name, *obstacle ? ": " : "", obstacle, vm->name);
 }
 
 static bool is_closed(const struct kmr_ctl_vm *vm)
@@ -443,17 +426,13 @@ static bool is_closed(const struct kmr_ctl_vm *vm)
     return !vm->primary[0] && !vm->unmanaged[0];
 }
 
-int kmr_ctl_vm_wait_stopped(struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_wait_stopped(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = STUCK_TIMEOUT_MS };
-    int err = kmr_ctl_vm_resource_wait(vm->name, false, RESOURCE_TIMEOUT_MS,
-                                       ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_resource_wait(vm->name, false, RESOURCE_TIMEOUT_MS));
     while (kmr_ctl_wait_next(&wait)) {
-        if (kmr_ctl_vm_refresh(vm, NULL) == 0 && is_closed(vm)) {
+        if (QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 && is_closed(vm)) {
             return 0;
         }
         if (vm->unmanaged[0]) {
@@ -463,22 +442,19 @@ int kmr_ctl_vm_wait_stopped(struct kmr_ctl_vm *vm, char **ret_error)
                 vm->unmanaged, kmr_ctl_domain_word(vm->name));
         }
     }
-    return kmr_ctl_error_set(
-        ret_error, -ETIMEDOUT,
-        "a QEMU may still use the disks; see: kemarictl status %s", vm->name);
+    return kmr_ctl_fail(
+        -ETIMEDOUT, "a QEMU may still use the disks; see: kemarictl status %s",
+        vm->name);
 }
 
-int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error)
+kmr_err kmr_ctl_vm_stop(struct kmr_ctl_vm *vm)
 {
-    int err;
-
     printf("%s: shutting down\n", vm->name);
-    err = kmr_ctl_vm_resource_enable(vm->name, false, ret_error);
-    return err ? err : kmr_ctl_vm_wait_stopped(vm, ret_error);
+    TRY(kmr_ctl_vm_resource_enable(vm->name, false));
+    return kmr_ctl_vm_wait_stopped(vm);
 }
 
-int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,
-                           char **ret_error)
+kmr_err kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request)
 {
     json_auto_t *task = json_pack("{s:s}", "vm", vm->name);
 
@@ -487,30 +463,25 @@ int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,
      */
     return vm->runs_here || geteuid() != 0
                ? kmr_ctl_client_call(KMR_ARGV(request, vm->name),
-                                     KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error)
-               : kmr_ctl_nodes_run_on(vm->primary, request, task, NULL,
-                                      ret_error);
+                                     KMR_CTL_CLIENT_WAIT_MS, NULL)
+               : kmr_ctl_nodes_run_on(vm->primary, request, task, NULL);
 }
 
-int kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request,
-                    char **ret_error)
+kmr_err kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = HANDOVER_TIMEOUT_MS,
                                  .interval_ms = 50 };
     g_autofree char *before = g_strdup(vm->instance);
-    int err = kmr_ctl_consequences_check_handover(vm->name, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_consequences_check_handover(vm->name));
     err = kmr_ctl_client_call(KMR_ARGV(request, vm->name), HANDOVER_TIMEOUT_MS,
-                              NULL, ret_error);
+                              NULL);
     if (err) {
-        return kmr_ctl_error_prefix(ret_error, err,
-                                    "the %s of %s failed: ", request, vm->name);
+        return kmr_ctl_error_prefix(err, "the %s of %s failed: ", request,
+                                    vm->name);
     }
-    while (kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
+    while (kmr_ctl_wait_next(&wait) && !(err = kmr_ctl_vm_refresh(vm))) {
         /* The status names the new primary before its QEMU has taken over. */
         if (vm->instance[0] && strcmp(vm->instance, before) != 0 &&
             !kmr_ctl_pair_status_is(vm->pair, "holding") &&
@@ -518,9 +489,10 @@ int kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request,
             return 0;
         }
     }
-    return err ? err
-               : kmr_ctl_error_set(
-                     ret_error, -ETIMEDOUT,
-                     "%s has not resumed; see: kemarictl events %s", vm->name,
-                     vm->name);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(-ETIMEDOUT,
+                        "%s has not resumed; see: kemarictl events %s",
+                        vm->name, vm->name);
 }

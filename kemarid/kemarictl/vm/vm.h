@@ -12,6 +12,7 @@
 
 #include "common/info.h"
 #include "core/group.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/site_record.h"
@@ -62,10 +63,10 @@ struct kmr_ctl_vm {
  * Updates the status of the VM `vm->name`, which need not exist. Even after a
  * failure, `vm->pair` is not NULL.
  */
-int kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm);
 
 /* Updates the whole view. Its former `definition` is freed. */
-int kmr_ctl_vm_load(struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_load(struct kmr_ctl_vm *vm);
 
 /* Frees the members of `vm`. The attribute does so at the end of a scope. */
 void kmr_ctl_vm_clear(struct kmr_ctl_vm *vm);
@@ -89,58 +90,57 @@ bool kmr_ctl_vm_await_hashing(const struct kmr_ctl_vm *vm,
                               struct kmr_ctl_wait *wait);
 
 /* Fails unless the loaded VM meets `needs`, a set of enum kmr_ctl_need. */
-int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error);
+kmr_err kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs);
 
 /* Fails unless the loaded VM is stopped, and Pacemaker would not start it. */
-int kmr_ctl_vm_require_stopped(struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_require_stopped(struct kmr_ctl_vm *vm);
 
 /*
  * Decides for all commands whether this node's disks of a loaded VM may run:
  * the guest runs here, or it is stopped and could boot from them. Otherwise the
  * message names the right node.
  */
-int kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm);
 
 /*
  * Also refuses the images of a guest that runs here if they were replaced or
  * written by another process, so that only the present QEMU has its data.
  */
-int kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm);
 
 /*
  * Fails unless kemarid knows that each QEMU that could write to a stopped VM's
  * shared or reserved disks is dead. Pacemaker forgets a lost node sooner, as
  * without fencing or after a fabric device's.
  */
-int kmr_ctl_vm_check_no_writer(const struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_check_no_writer(const struct kmr_ctl_vm *vm);
 
 /*
  * Makes this node's replica of a stopped VM the only current one. Unlike
  * `force-boot`, this gives up no other replica that has data of its own.
  */
-int kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm);
 
 /* Lets Pacemaker retry the nodes on which a stopped VM has failed to start. */
-int kmr_ctl_vm_clear_failures(const struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_clear_failures(const struct kmr_ctl_vm *vm);
 
 /* Enables the resource, and waits until the guest runs. Prints the progress. */
-int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm);
 
 /* Waits until the resource has stopped, and no QEMU has the disks open. */
-int kmr_ctl_vm_wait_stopped(struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_wait_stopped(struct kmr_ctl_vm *vm);
 
 /* Disables the resource, and then waits for that. */
-int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error);
+kmr_err kmr_ctl_vm_stop(struct kmr_ctl_vm *vm);
 
 /* Sends `request`, such as "reset", to the kemarid of the primary's node. */
-int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,
-                           char **ret_error);
+kmr_err kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm,
+                               const char *request);
 
 /*
  * Moves the guest to its standby by `request`, "handover" or "takeover", and
  * refreshes the view until another QEMU runs it.
  */
-int kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request,
-                    char **ret_error);
+kmr_err kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request);
 
 #endif

@@ -56,10 +56,10 @@ struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive)
 char *kmr_ctl_vm_resource_vm(const struct kmr_ctl_vm_resource *resource)
 {
     struct kmr_domxml *dom = NULL;
-    bool has_file =
-        resource->config[0] &&
-        kmr_ctl_definition_file_responds(resource->config) &&
-        kmr_ctl_definition_file_read(resource->config, NULL, &dom, NULL) == 0;
+    bool has_file = resource->config[0] &&
+                    kmr_ctl_definition_file_responds(resource->config) &&
+                    QUIETLY(kmr_ctl_definition_file_read(resource->config, NULL,
+                                                         &dom)) == 0;
     char *vm = g_strdup(has_file ? kmr_domxml_name(dom) : resource->vm);
 
     kmr_domxml_free(dom);
@@ -73,18 +73,13 @@ static bool manages(const struct kmr_ctl_vm_resource *resource, const char *vm)
     return strcmp(name, vm) == 0;
 }
 
-int kmr_ctl_vm_resource_find(const char *vm,
-                             struct kmr_ctl_vm_resource *ret_resource,
-                             char **ret_error)
+kmr_err kmr_ctl_vm_resource_find(const char *vm,
+                                 struct kmr_ctl_vm_resource *ret_resource)
 {
     bool found = false;
     xmlDoc *doc;
-    int err = kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES "//" KMR_CTL_CIB_VM, &doc,
-                                ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES "//" KMR_CTL_CIB_VM, &doc));
     for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
          n = xmlNextElementSibling(n)) {
         struct kmr_ctl_vm_resource each = kmr_ctl_vm_resource_parse(n);
@@ -97,8 +92,7 @@ int kmr_ctl_vm_resource_find(const char *vm,
     }
     xmlFreeDoc(doc);
     return found ? 0
-                 : kmr_ctl_error_set(ret_error, -ENOENT,
-                                     "%s has no Pacemaker resource", vm);
+                 : kmr_ctl_fail(-ENOENT, "%s has no Pacemaker resource", vm);
 }
 
 /* ---- The state ---- */
@@ -139,7 +133,7 @@ static void parse_state(const xmlNode *root,
 }
 
 /* The cache of pacemaker.h would hide the effect of a change. */
-static int update_state(struct kmr_ctl_vm_resource *resource, char **ret_error)
+static kmr_err update_state(struct kmr_ctl_vm_resource *resource)
 {
     g_autofree char *out = NULL;
     xmlDoc *doc;
@@ -147,58 +141,58 @@ static int update_state(struct kmr_ctl_vm_resource *resource, char **ret_error)
     if (kmr_ctl_program_run(KMR_ARGV("crm_mon", "-1", "--inactive",
                                      "--output-as=xml",
                                      "--include=none,resources,failures"),
-                            NULL, TOOL_TIMEOUT_MS, &out, ret_error) != 0) {
+                            NULL, TOOL_TIMEOUT_MS, &out) != 0) {
         return -EIO;
     }
     doc = kmr_xml_parse(out, strlen(out));
     if (!kmr_xml_child(xmlDocGetRootElement(doc), "resources")) {
         xmlFreeDoc(doc);
-        return kmr_ctl_error_set(
-            ret_error, -EIO, "crm_mon shows no resources; check `pcs status`");
+        return kmr_ctl_fail(-EIO,
+                            "crm_mon shows no resources; check `pcs status`");
     }
     parse_state(xmlDocGetRootElement(doc), resource);
     xmlFreeDoc(doc);
     return 0;
 }
 
-int kmr_ctl_vm_resource_get(const char *vm,
-                            struct kmr_ctl_vm_resource *ret_resource,
-                            char **ret_error)
+kmr_err kmr_ctl_vm_resource_get(const char *vm,
+                                struct kmr_ctl_vm_resource *ret_resource)
 {
     struct kmr_ctl_vm_resource resource;
-    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
+    int err = kmr_ctl_vm_resource_find(vm, &resource);
 
-    if (!err && !(err = update_state(&resource, ret_error))) {
+    if (!err && !(err = update_state(&resource))) {
         *ret_resource = resource;
     }
     return err;
 }
 
-int kmr_ctl_vm_resource_wait(const char *vm, bool running, uint32_t timeout_ms,
-                             char **ret_error)
+kmr_err kmr_ctl_vm_resource_wait(const char *vm, bool running,
+                                 uint32_t timeout_ms)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = timeout_ms };
     struct kmr_ctl_vm_resource resource;
-    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
+    int err = kmr_ctl_vm_resource_find(vm, &resource);
 
     while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = update_state(&resource, ret_error))) {
+           !(err = update_state(&resource))) {
         if (running ? resource.running : !resource.active) {
             return 0;
         }
         if (!resource.managed) {
-            return kmr_ctl_error_set(
-                ret_error, -EBUSY,
+            return kmr_ctl_fail(
+                -EBUSY,
                 "Pacemaker does not manage %s now; `pcs status` shows why",
                 resource.id);
         }
     }
-    return err ? err
-               : kmr_ctl_error_set(
-                     ret_error, -ETIMEDOUT,
-                     "%s has not %s in %u s%s%s; see `kemarictl status %s`", vm,
-                     running ? "started" : "stopped", timeout_ms / 1000,
-                     resource.failure[0] ? ": " : "", resource.failure, vm);
+    if (err) {
+        return err;
+    }
+    return kmr_ctl_fail(-ETIMEDOUT,
+                        "%s has not %s in %u s%s%s; see `kemarictl status %s`",
+                        vm, running ? "started" : "stopped", timeout_ms / 1000,
+                        resource.failure[0] ? ": " : "", resource.failure, vm);
 }
 
 /* ---- Changes ---- */
@@ -325,23 +319,19 @@ static void add_options(xmlNode *primitive, xmlNode *resource, const char *list,
     }
 }
 
-int kmr_ctl_vm_resource_complete(const char *vm, const char *id,
-                                 GString *changes, char **ret_error)
+kmr_err kmr_ctl_vm_resource_complete(const char *vm, const char *id,
+                                     GString *changes)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     xmlNode *primitive, *clone;
-    int err = kmr_ctl_cib_read(&cib, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_read(&cib));
     primitive =
         strchr(id, '\'')
             ? NULL
             : kmr_xml_findf(cib.config, "resources//primitive[@id='%s']", id);
     if (!primitive) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "%s has no Pacemaker resource", vm);
+        return kmr_ctl_fail(-ENOENT, "%s has no Pacemaker resource", vm);
     }
     clone = kmr_xml_find(primitive, "ancestor::clone");
     /* An operation of the primitive would override that of its template. */
@@ -355,7 +345,7 @@ int kmr_ctl_vm_resource_complete(const char *vm, const char *id,
     add_options(primitive, clone ? clone : primitive,
                 clone ? KMR_CTL_META : "failure-timeout=60s", changes);
     kmr_ctl_constraints_complete(cib.config, changes);
-    return kmr_ctl_cib_commit(&cib, ret_error);
+    return kmr_ctl_cib_commit(&cib);
 }
 
 /* The IDs of nodes, ACL users and references need not be unique. */
@@ -368,13 +358,13 @@ static bool is_taken(const xmlNode *config, const char *id,
                          id, id, replaced ? replaced : "");
 }
 
-static int choose_id(const xmlNode *config, const char *vm,
-                     const char *replaced, char **ret_id, char **ret_error)
+static kmr_err choose_id(const xmlNode *config, const char *vm,
+                         const char *replaced, char **ret_id)
 {
     g_autofree char *id = g_strdup(vm), *name = NULL;
 
     if (!kmr_text_is_name(vm)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "invalid VM name: %s", vm);
+        return kmr_ctl_fail(-EINVAL, "invalid VM name: %s", vm);
     }
     for (unsigned n = 1;
          g_ascii_isdigit(id[0]) || is_taken(config, id, replaced); n++) {
@@ -384,30 +374,29 @@ static int choose_id(const xmlNode *config, const char *vm,
     }
     name = kmr_vm_id_name(vm);
     if (strcmp(id, name) != 0 && kmr_ctl_client_may_have_0_2()) {
-        return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                 "Kemari 0.2 cannot run a VM with the name %s "
-                                 "in this cluster; first upgrade all nodes",
-                                 name);
+        return kmr_ctl_fail(-ENOTSUP,
+                            "Kemari 0.2 cannot run a VM with the name %s "
+                            "in this cluster; first upgrade all nodes",
+                            name);
     }
     *ret_id = g_steal_pointer(&id);
     return 0;
 }
 
-int kmr_ctl_vm_resource_choose_id(const char *vm, const char *replaced,
-                                  char **ret_id, char **ret_error)
+kmr_err kmr_ctl_vm_resource_choose_id(const char *vm, const char *replaced,
+                                      char **ret_id)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    int err = kmr_ctl_cib_read(&cib, ret_error);
+    int err = kmr_ctl_cib_read(&cib);
 
-    return err ? err : choose_id(cib.config, vm, replaced, ret_id, ret_error);
+    return err ? err : choose_id(cib.config, vm, replaced, ret_id);
 }
 
-int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,
-                                 char **ret_error)
+kmr_err kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced)
 {
     g_autofree char *id = NULL;
 
-    return kmr_ctl_vm_resource_choose_id(vm, replaced, &id, ret_error);
+    return kmr_ctl_vm_resource_choose_id(vm, replaced, &id);
 }
 
 void kmr_ctl_vm_resource_set_vm(xmlNode *primitive, const char *vm)
@@ -430,21 +419,18 @@ void kmr_ctl_vm_resource_set_vm(xmlNode *primitive, const char *vm)
         id, vm);
 }
 
-int kmr_ctl_vm_resource_create(const char *vm, char **ret_error)
+kmr_err kmr_ctl_vm_resource_create(const char *vm)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     g_autofree char *id = NULL;
     xmlNode *primitive, *clone;
     struct kmr_ctl_vm_resource resource;
-    int err;
 
-    if (kmr_ctl_vm_resource_find(vm, &resource, NULL) == 0) {
+    if (QUIETLY(kmr_ctl_vm_resource_find(vm, &resource)) == 0) {
         return 0;
     }
-    if ((err = kmr_ctl_cib_read(&cib, ret_error)) ||
-        (err = choose_id(cib.config, vm, NULL, &id, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_read(&cib));
+    TRY(choose_id(cib.config, vm, NULL, &id));
     primitive = kmr_ctl_cib_put(
         kmr_xml_child(cib.config, "resources"),
         "<primitive id='%s' class='ocf' provider='kemari' type='vm'/>", id);
@@ -452,104 +438,90 @@ int kmr_ctl_vm_resource_create(const char *vm, char **ret_error)
     clone = add_clone(primitive, id, vm);
     kmr_ctl_cib_set_meta(clone, "target-role", "Stopped");
     kmr_ctl_constraints_opt_in(cib.config, kmr_ctl_cib_prop(clone, "id"), NULL);
-    return kmr_ctl_cib_commit(&cib, ret_error);
+    return kmr_ctl_cib_commit(&cib);
 }
 
-int kmr_ctl_vm_resource_make_promotable(const char *vm, const char *id,
-                                        bool dry_run, char **ret_error)
+kmr_err kmr_ctl_vm_resource_make_promotable(const char *vm, const char *id,
+                                            bool dry_run)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     g_autofree char *clone = g_strconcat(id, "-clone", NULL);
     xmlNode *primitive;
-    int err;
 
-    if ((err = kmr_ctl_cib_read(&cib, ret_error)) ||
-        (err =
-             kmr_ctl_constraints_check_promotable(cib.config, id, ret_error))) {
-        return err;
-    }
+    TRY(kmr_ctl_cib_read(&cib));
+    TRY(kmr_ctl_constraints_check_promotable(cib.config, id));
     if (is_taken(cib.config, id, id)) {
-        return kmr_ctl_error_set(ret_error, -EEXIST,
-                                 "Pacemaker already uses the ID %s; delete "
-                                 "that object, or rename the resource",
-                                 clone);
+        return kmr_ctl_fail(-EEXIST,
+                            "Pacemaker already uses the ID %s; delete "
+                            "that object, or rename the resource",
+                            clone);
     }
     primitive =
         kmr_xml_findf(cib.config, "resources/" KMR_CTL_CIB_VM "[@id='%s']", id);
     if (!primitive) {
-        return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "%s has no Pacemaker resource", vm);
+        return kmr_ctl_fail(-ENOENT, "%s has no Pacemaker resource", vm);
     }
     add_clone(primitive, id, vm);
     kmr_ctl_constraints_move(cib.config, id, clone);
-    return dry_run ? 0 : kmr_ctl_cib_commit(&cib, ret_error);
+    return dry_run ? 0 : kmr_ctl_cib_commit(&cib);
 }
 
-int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error)
+kmr_err kmr_ctl_vm_resource_enable(const char *vm, bool enable)
 {
     struct kmr_ctl_vm_resource resource;
     g_autofree char *roles = NULL;
-    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
+    int err = 0;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_resource_find(vm, &resource));
     if (!enable) {
         /* crm_resource chooses between the primitive and its clone. */
         err = kmr_ctl_program_run(KMR_ARGV("crm_resource", "--resource",
                                            resource.id, "--meta",
                                            "--set-parameter=target-role",
                                            "--parameter-value=Stopped"),
-                                  NULL, TOOL_TIMEOUT_MS, NULL, ret_error);
+                                  NULL, TOOL_TIMEOUT_MS, NULL);
         return err ? -EIO : 0;
     }
     roles =
         g_strdup_printf("(//primitive[@id='%s'] | //clone[primitive/@id='%s'])"
                         "/meta_attributes/nvpair[@name='target-role']",
                         resource.id, resource.id);
-    return kmr_ctl_cib_delete(roles, ret_error);
+    return kmr_ctl_cib_delete(roles);
 }
 
-int kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node,
-                                      char **ret_error)
+kmr_err kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node)
 {
     struct kmr_ctl_vm_resource resource;
     g_autofree char *path = NULL, *xml = NULL;
-    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_resource_find(vm, &resource));
     if (!node) {
         path =
             g_strdup_printf("//primitive[@id='%s']//nvpair[@name='restoring']",
                             resource.id);
-        return kmr_ctl_cib_delete(path, ret_error);
+        return kmr_ctl_cib_delete(path);
     }
     xml = g_markup_printf_escaped(
         "<primitive id='%s'><instance_attributes id='%s-instance_attributes'>"
         "<nvpair id='kemari-restoring-%s' name='restoring' value='%s'/>"
         "</instance_attributes></primitive>",
         resource.id, resource.id, vm, node);
-    return kmr_ctl_cib_merge(xml, ret_error);
+    return kmr_ctl_cib_merge(xml);
 }
 
-int kmr_ctl_vm_resource_set_meta(const char *vm, const char *name,
-                                 const char *value, char **ret_error)
+kmr_err kmr_ctl_vm_resource_set_meta(const char *vm, const char *name,
+                                     const char *value)
 {
     struct kmr_ctl_vm_resource resource;
     g_autofree char *xml = NULL;
-    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_vm_resource_find(vm, &resource));
     xml = g_markup_printf_escaped(
         "<primitive id='%s'><meta_attributes id='%s-meta_attributes'>"
         "<nvpair id='%s-%s' name='%s' value='%s'/>"
         "</meta_attributes></primitive>",
         resource.id, resource.id, name, vm, name, value);
-    return kmr_ctl_cib_merge(xml, ret_error);
+    return kmr_ctl_cib_merge(xml);
 }
 
 /* In these XPaths, $IDS stands for the IDs of a primitive and of its clone. */
@@ -584,19 +556,19 @@ static char *expand_ids(const char *xpath, const char *id)
     return g_string_free(path, FALSE);
 }
 
-int kmr_ctl_vm_resource_check_dependents(
-    const struct kmr_ctl_vm_resource *resource, char **ret_error)
+kmr_err kmr_ctl_vm_resource_check_dependents(
+    const struct kmr_ctl_vm_resource *resource)
 {
     g_autofree char *path = expand_ids(dependencies, resource->id);
     xmlDoc *doc = NULL;
-    int err = kmr_ctl_cib_query(path, &doc, ret_error);
+    int err = kmr_ctl_cib_query(path, &doc);
     const xmlNode *found = xmlFirstElementChild(xmlDocGetRootElement(doc));
     char id[512];
 
     if (found) {
         kmr_xml_prop(found, "id", id, sizeof(id));
-        err = kmr_ctl_error_set(
-            ret_error, -EBUSY,
+        err = kmr_ctl_fail(
+            -EBUSY,
             "Pacemaker would stop the resources that depend on %s; first run: "
             "pcs %s %s",
             resource->id,
@@ -608,21 +580,20 @@ int kmr_ctl_vm_resource_check_dependents(
     return err;
 }
 
-int kmr_ctl_vm_resource_delete(const char *vm, char **ret_error)
+kmr_err kmr_ctl_vm_resource_delete(const char *vm)
 {
     struct kmr_ctl_vm_resource resource;
     g_autofree char *error = NULL, *path = NULL;
-    int err = kmr_ctl_vm_resource_get(vm, &resource, &error);
+    int err = CATCH(&error, kmr_ctl_vm_resource_get(vm, &resource));
 
     if (err) {
-        return err == -ENOENT ? 0
-                              : kmr_ctl_error_set(ret_error, err, "%s", error);
+        return err == -ENOENT ? 0 : kmr_ctl_fail(err, "%s", error);
     }
     if (resource.active) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "%s is still active; run: kemarictl stop %s",
-                                 vm, vm);
+        return kmr_ctl_fail(-EBUSY,
+                            "%s is still active; run: kemarictl stop %s", vm,
+                            vm);
     }
     path = expand_ids(with_references, resource.id);
-    return kmr_ctl_cib_delete(path, ret_error);
+    return kmr_ctl_cib_delete(path);
 }

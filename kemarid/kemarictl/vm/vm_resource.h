@@ -8,8 +8,7 @@
  * one update of the CIB, and may be repeated.
  *
  * The functions block, and return 0, -ENOENT if the VM certainly has no
- * resource, or another -errno. On failure, `ret_error` receives a message to
- * g_free().
+ * resource, or another -errno.
  */
 
 #include <stdbool.h>
@@ -17,6 +16,8 @@
 
 #include <glib.h>
 #include <libxml/tree.h>
+
+#include "kemarictl/util/error.h"
 
 #define KMR_CTL_RESOURCE_ID_MAX 128
 
@@ -41,26 +42,23 @@ struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive);
 char *kmr_ctl_vm_resource_vm(const struct kmr_ctl_vm_resource *resource);
 
 /* Gets only the ID and the parameters of the VM's resource. */
-int kmr_ctl_vm_resource_find(const char *vm,
-                             struct kmr_ctl_vm_resource *ret_resource,
-                             char **ret_error);
+kmr_err kmr_ctl_vm_resource_find(const char *vm,
+                                 struct kmr_ctl_vm_resource *ret_resource);
 
 /* Also gets its present state. */
-int kmr_ctl_vm_resource_get(const char *vm,
-                            struct kmr_ctl_vm_resource *ret_resource,
-                            char **ret_error);
+kmr_err kmr_ctl_vm_resource_get(const char *vm,
+                                struct kmr_ctl_vm_resource *ret_resource);
 
 /*
  * Gets the ID for a new primitive of `vm`, to g_free(). That is VM if Pacemaker
  * allows it, and if only the optional resource `replaced` uses VM or VM-clone.
  * Otherwise it has a prefix, and the primitive gets the parameter `vm`.
  */
-int kmr_ctl_vm_resource_choose_id(const char *vm, const char *replaced,
-                                  char **ret_id, char **ret_error);
+kmr_err kmr_ctl_vm_resource_choose_id(const char *vm, const char *replaced,
+                                      char **ret_id);
 
 /* Only tests whether that would succeed. */
-int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,
-                                 char **ret_error);
+kmr_err kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced);
 
 /* Makes a <primitive> in a copy of the CIB stand for `vm`. */
 void kmr_ctl_vm_resource_set_vm(xmlNode *primitive, const char *vm);
@@ -69,52 +67,51 @@ void kmr_ctl_vm_resource_set_vm(xmlNode *primitive, const char *vm);
  * Creates a disabled promotable clone for a defined VM (definition.h), unless
  * the VM has a resource.
  */
-int kmr_ctl_vm_resource_create(const char *vm, char **ret_error);
+kmr_err kmr_ctl_vm_resource_create(const char *vm);
 
 /*
  * Gives the primitive `id` the operations, and its clone the options, that they
  * lack. Appends a line to `changes` for each option or constraint.
  */
-int kmr_ctl_vm_resource_complete(const char *vm, const char *id,
-                                 GString *changes, char **ret_error);
+kmr_err kmr_ctl_vm_resource_complete(const char *vm, const char *id,
+                                     GString *changes);
 
 /*
  * Puts the VM's primitive `id` into the promotable clone ID-clone, which gets
  * its constraints (constraints.h). A guest keeps running.
  */
-int kmr_ctl_vm_resource_make_promotable(const char *vm, const char *id,
-                                        bool dry_run, char **ret_error);
+kmr_err kmr_ctl_vm_resource_make_promotable(const char *vm, const char *id,
+                                            bool dry_run);
 
 /* Enables or disables the resource, and does not wait. */
-int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error);
+kmr_err kmr_ctl_vm_resource_enable(const char *vm, bool enable);
 
 /*
  * Sets the parameter `restoring` to `node`, or removes it for NULL. While it is
  * set, the agent refuses to start the VM on any node.
  */
-int kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node,
-                                      char **ret_error);
+kmr_err kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node);
 
 /* Sets a meta attribute of the primitive, with the ID NAME-VM. */
-int kmr_ctl_vm_resource_set_meta(const char *vm, const char *name,
-                                 const char *value, char **ret_error);
+kmr_err kmr_ctl_vm_resource_set_meta(const char *vm, const char *name,
+                                     const char *value);
 
 /*
  * Waits until the resource is `running`, or else until it is not `active`.
  * Returns -ETIMEDOUT after `timeout_ms`, with the last failure of an action in
  * the message. Returns -EBUSY at once if the resource is not managed.
  */
-int kmr_ctl_vm_resource_wait(const char *vm, bool running, uint32_t timeout_ms,
-                             char **ret_error);
+kmr_err kmr_ctl_vm_resource_wait(const char *vm, bool running,
+                                 uint32_t timeout_ms);
 
 /* Returns -EBUSY if a stop of `resource` would stop other resources. */
-int kmr_ctl_vm_resource_check_dependents(
-    const struct kmr_ctl_vm_resource *resource, char **ret_error);
+kmr_err kmr_ctl_vm_resource_check_dependents(
+    const struct kmr_ctl_vm_resource *resource);
 
 /*
  * Deletes the resource, if any, with its constraints. Returns -EBUSY if it is
  * active.
  */
-int kmr_ctl_vm_resource_delete(const char *vm, char **ret_error);
+kmr_err kmr_ctl_vm_resource_delete(const char *vm);
 
 #endif
