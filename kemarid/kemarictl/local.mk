@@ -59,7 +59,6 @@ kemarictl_SOURCES = \
 	%D%/vm/nvram.c %D%/vm/nvram.h \
 	%D%/vm/nvram_copy.c %D%/vm/nvram_copy.h \
 	%D%/vm/on_poweroff.c %D%/vm/on_poweroff.h \
-	%D%/vm/operation.c %D%/vm/operation.h \
 	%D%/vm/pacemaker.c %D%/vm/pacemaker.h \
 	%D%/vm/pair_status.c %D%/vm/pair_status.h \
 	%D%/vm/pending_edit.c %D%/vm/pending_edit.h \
@@ -75,6 +74,7 @@ kemarictl_SOURCES = \
 	%D%/vm/virtual_domain.c %D%/vm/virtual_domain.h \
 	%D%/vm/vm.c %D%/vm/vm.h \
 	%D%/vm/vm_resource.c %D%/vm/vm_resource.h \
+	%D%/run/operation.c %D%/run/operation.h \
 	%D%/define/check.c %D%/define/check.h \
 	%D%/define/checksum.c %D%/define/checksum.h \
 	%D%/define/convert.c %D%/define/convert.h \

@@ -3,18 +3,18 @@
  * kemarictl, the command-line tool for administrators, the resource agent and
  * the fence agent; see kemarictl(8). Each command is declared beside its code
  * (util/command.h), and one runner runs all that change something
- * (vm/operation.h).
+ * (run/operation.h).
  *
  * kemarid in turn runs kemarictl as a killable child process for work that can
  * block on a disk. Those commands are in helper/.
  */
 #include <unistd.h>
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/reading.h"
 #include "kemarictl/util/terminal.h"
-#include "kemarictl/vm/operation.h"
 
 /* Returns true if the output is for a program, and must not be wrapped. */
 static bool prints_data(const struct kmr_ctl_args *args)

@@ -5,8 +5,8 @@
 /* Decides whether and how a libvirt domain can be adopted. */
 
 #include "kemarictl/define/provision.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/transfer.h"
 
 /* These are the ways into Kemari's QEMU. */

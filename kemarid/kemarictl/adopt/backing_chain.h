@@ -12,8 +12,8 @@
 #include <glib.h>
 #include <libxml/tree.h>
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/operation.h"
 
 #define KMR_CTL_BACKING_CHAIN_ALLOW "--allow-backing-chain"
 

@@ -2,8 +2,8 @@
 #ifndef KMR_KEMARICTL_ADOPT_PENDING_CHANGES_H
 #define KMR_KEMARICTL_ADOPT_PENDING_CHANGES_H
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/operation.h"
 
 #define KMR_CTL_PENDING_CHANGES_DROP "--drop-pending"
 

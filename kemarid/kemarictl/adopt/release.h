@@ -4,9 +4,9 @@
 
 /* The steps of `kemarictl release` that `adopt` shares. They follow error.h. */
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/local_domain.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/transfer.h"
 
 /*

@@ -7,8 +7,8 @@
  * The functions follow error.h.
  */
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/transfer.h"
 
 /* Disables the VM's resource, if it has one, and waits for its stop. */

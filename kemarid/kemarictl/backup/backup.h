@@ -8,8 +8,8 @@
  * backup_store.h.
  */
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/operation.h"
 
 /* The steps read this option of their command. */
 #define KMR_CTL_BACKUP_SCRATCH_OPTION                                         \

@@ -20,8 +20,8 @@
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/disk/restore_image.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/vm/local_domain.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/records.h"
 
 #define IMAGES_DEFAULT "/var/lib/libvirt/images"

@@ -8,8 +8,8 @@
  */
 
 #include "hypervisor/domxml.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/operation.h"
 
 #define KMR_CTL_RESTORE_FROM_OPTION                                         \
     {                                                                       \

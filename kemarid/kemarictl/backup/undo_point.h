@@ -12,8 +12,8 @@
 
 #include <stdint.h>
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/operation.h"
 
 /*
  * Keeps what the backup `parent` would overwrite in the images of the stopped

@@ -17,7 +17,7 @@
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/check.h"
-#include "kemarictl/vm/operation.h"
+#include "kemarictl/run/operation.h"
 
 #define ROUNDS_MAX 8 /* guards against edits that never converge */
 

@@ -9,8 +9,8 @@
  * The functions block, and follow error.h.
  */
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/operation.h"
 
 /* Returns true if the VM has no guest yet that a definition must fit. */
 bool kmr_ctl_create_is_new(const struct kmr_ctl_operation *op);

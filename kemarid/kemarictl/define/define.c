@@ -25,11 +25,11 @@
 #include "kemarictl/define/references.h"
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/doctor/precondition.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/size.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pending_edit.h"
 
 struct request {

@@ -13,10 +13,10 @@
 #include "common/vm_id.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/definition_conflict.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/lock.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/records.h"
 #include "kemarictl/vm/virtual_domain.h"
 

@@ -9,10 +9,10 @@
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/reservation.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/nodes.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/records.h"
 #include "kemarictl/vm/virtual_domain.h"
 

@@ -6,7 +6,7 @@
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/operate/grow.h"
 #include "kemarictl/operate/move_disk.h"
-#include "kemarictl/vm/operation.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/vm/protection.h"
 #include "kemarictl/vm/virtual_domain.h"
 

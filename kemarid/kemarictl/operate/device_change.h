@@ -20,8 +20,8 @@
 
 #include "hypervisor/domxml.h"
 #include "kemarictl/define/provision.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/operation.h"
 
 #define KMR_CTL_CHANGE_NAME_MAX 32
 

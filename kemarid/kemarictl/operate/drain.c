@@ -15,6 +15,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/monitor/hosts.h"
 #include "kemarictl/monitor/overview.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
@@ -22,7 +23,6 @@
 #include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/drained.h"
 #include "kemarictl/vm/move.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 

@@ -6,11 +6,11 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 
 #define RESUME_TIMEOUT_MS 60000u

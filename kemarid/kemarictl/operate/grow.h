@@ -4,8 +4,8 @@
 
 /* The undo of `kemarictl grow`, which `cancel` shares. */
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/operation.h"
 
 /*
  * Fails if the VM has an unfinished growth that can only go forward. Otherwise

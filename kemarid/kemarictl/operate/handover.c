@@ -6,12 +6,12 @@
 #include <signal.h>
 #include <stdio.h>
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/consequences.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 

@@ -5,13 +5,13 @@
 
 #include "kemarictl/define/create.h"
 #include "kemarictl/doctor/precondition.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/changed_replica.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/constraints.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 
 #define FORCE_TIMEOUT_MS 600000u

@@ -8,11 +8,11 @@
 
 #include "core/suspension.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/constraints.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/placeholder.h"
 #include "kemarictl/vm/protection.h"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "kemarictl/define/provision.h"
-#include "kemarictl/vm/operation.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/vm/pair_status.h"
 
 /* Only a node with the newest data is sure to have the present sizes. */

@@ -12,13 +12,13 @@
 
 #include <glib.h>
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/move.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 

@@ -9,12 +9,12 @@
 
 #include "common/clock.h"
 #include "core/pair_timing.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/on_poweroff.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/uptime.h"
 

@@ -6,9 +6,9 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/operation.h"
 
 #define WAIT_MS 120000 /* kemarid inspects the disk images twice. */
 

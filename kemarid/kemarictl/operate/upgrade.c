@@ -18,13 +18,13 @@
 #include <stdio.h>
 
 #include "core/release.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/move.h"
 #include "kemarictl/vm/nodes.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 

@@ -12,12 +12,12 @@
 #include <stdio.h>
 
 #include "core/verify.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/consequences.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 

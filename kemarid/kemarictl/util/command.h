@@ -104,7 +104,7 @@ struct kmr_ctl_command {
      */
     int (*main)(const struct kmr_ctl_args *args);
 
-    /* The other members declare an operation; see vm/operation.h. */
+    /* The other members declare an operation; see run/operation.h. */
     enum kmr_ctl_locking lock;
     const char *waits_for; /* a command whose lock is awaited, or NULL */
     unsigned needs;        /* of enum kmr_ctl_need */

@@ -5,12 +5,12 @@
 #include <errno.h>
 
 #include "common/clock.h"
+#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Runs the phases of a command that changes something. See operation.h. */
-#include "kemarictl/vm/operation.h"
+#include "kemarictl/run/operation.h"
 
 #include <errno.h>
 #include <signal.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_VM_OPERATION_H
-#define KMR_KEMARICTL_VM_OPERATION_H
+#ifndef KMR_KEMARICTL_RUN_OPERATION_H
+#define KMR_KEMARICTL_RUN_OPERATION_H
 
 /*
  * The runner of all commands that change something; see
