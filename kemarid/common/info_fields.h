@@ -81,6 +81,21 @@
     X(unreadable, INT)             \
     X(text, TEXT)
 
+/* An image of a replica that is not what the replica's metadata records. */
+#define KMR_INFO_IMAGE(X, OPTIONAL) \
+    X(disk, TEXT)                   \
+    X(finding, TEXT)                \
+    X(path, TEXT)                   \
+    X(identity, TEXT)               \
+    X(replica_path, TEXT)           \
+    X(replica_identity, TEXT)       \
+    X(text, TEXT)
+
+#define KMR_INFO_REDEFINED_DISK(X, OPTIONAL) \
+    X(disk, TEXT)                            \
+    X(current, TEXT)                         \
+    X(defined, TEXT)
+
 #define KMR_INFO_REPLICA(X, OPTIONAL) \
     X(node, TEXT)                     \
     X(open, BOOL)                     \
@@ -92,7 +107,9 @@
     X(kept, BOOL)                     \
     X(written, INT)                   \
     X(text, TEXT)                     \
-    X(choices, TEXTS)
+    X(choices, TEXTS)                 \
+    X(half_restored, BOOL)            \
+    X(images, LIST(image))
 
 #define KMR_INFO_REPLICATED_DISKS(X, OPTIONAL) \
     X(current, TEXTS)                          \
@@ -185,6 +202,9 @@
     X(waits_for, TEXT)                                    \
     X(wait_node, TEXT)                                    \
     X(lost_writer, TEXT)                                  \
+    X(redefined_disks, LIST(redefined_disk))              \
+    X(redefined, BOOL)                                    \
+    X(deleted_image, TEXT)                                \
     OPTIONAL(domain, TEXT)                                \
     OPTIONAL(diagnosis, LIST(unmet))                      \
     OPTIONAL(last_backup, INT)                            \
@@ -234,6 +254,8 @@
     X(bottleneck, KMR_INFO_BOTTLENECK)             \
     X(network, KMR_INFO_NETWORK)                   \
     X(disk, KMR_INFO_DISK)                         \
+    X(image, KMR_INFO_IMAGE)                       \
+    X(redefined_disk, KMR_INFO_REDEFINED_DISK)     \
     X(replica, KMR_INFO_REPLICA)                   \
     X(replicated_disks, KMR_INFO_REPLICATED_DISKS) \
     X(read_only_fault, KMR_INFO_READ_ONLY_FAULT)   \
