@@ -43,6 +43,7 @@ kemarictl_SOURCES = \
 	%D%/vm/cib_intent.c %D%/vm/cib_intent.h \
 	%D%/vm/cib_rule.c %D%/vm/cib_rule.h \
 	%D%/vm/client.c %D%/vm/client.h \
+	%D%/vm/cluster.c %D%/vm/cluster.h \
 	%D%/vm/command_log.c %D%/vm/command_log.h \
 	%D%/vm/consequences.c %D%/vm/consequences.h \
 	%D%/vm/constraints.c %D%/vm/constraints.h \

@@ -31,7 +31,8 @@ struct run {
 };
 
 struct kmr_ctl_program_job {
-    char *out;
+    char *name, *out, *error;
+    int result;
     bool done, awaited;
 };
 
@@ -208,8 +209,8 @@ static void on_job_done(const struct kmr_child_result *result, void *user)
 {
     struct kmr_ctl_program_job *job = user;
 
-    job->out =
-        QUIETLY(evaluate("", result)) == 0 ? g_strdup(result->out) : NULL;
+    job->result = CATCH(&job->error, evaluate(job->name, result));
+    job->out = job->result == 0 ? g_strdup(result->out) : NULL;
     job->done = true;
     if (job->awaited) {
         kmr_loop_stop();
@@ -225,22 +226,42 @@ struct kmr_ctl_program_job *kmr_ctl_program_start(const char *const *argv,
                                    .out_max = OUTPUT_MAX };
     struct kmr_ctl_program_job *job = g_new0(struct kmr_ctl_program_job, 1);
 
-    if (kmr_child_start(&spec, on_job_done, job, NULL) != 0) {
-        job->done = true;
+    job->name = g_strdup(argv[0]);
+    job->result = CATCH(&job->error, require_program(argv[0]));
+    if (job->result == 0) {
+        job->result = kmr_child_start(&spec, on_job_done, job, NULL);
     }
+    job->done = job->result != 0;
     return job;
 }
 
-char *kmr_ctl_program_finish(struct kmr_ctl_program_job *job)
+kmr_err kmr_ctl_program_await(struct kmr_ctl_program_job *job, char **ret_out)
 {
-    char *out;
+    int err;
 
     job->awaited = true;
     while (!job->done) {
         kmr_loop_run();
     }
-    out = job->out;
+    err = job->result;
+    if (err == 0) {
+        *ret_out = job->out;
+    } else if (job->error) {
+        err = kmr_ctl_fail(err, "%s", job->error);
+    } else {
+        err = kmr_ctl_fail(err, "cannot run %s: %s", job->name, strerror(-err));
+    }
+    g_free(job->name);
+    g_free(job->error);
     g_free(job);
+    return err;
+}
+
+char *kmr_ctl_program_finish(struct kmr_ctl_program_job *job)
+{
+    char *out = NULL;
+
+    QUIETLY(kmr_ctl_program_await(job, &out));
     return out;
 }
 

@@ -46,6 +46,9 @@ kmr_err kmr_ctl_program_virsh_domain(const char *vm, char **ret_word);
 struct kmr_ctl_program_job *kmr_ctl_program_start(const char *const *argv,
                                                   uint32_t timeout_ms);
 
+/* Waits for `job`, and frees it. Returns like kmr_ctl_program_run(). */
+kmr_err kmr_ctl_program_await(struct kmr_ctl_program_job *job, char **ret_out);
+
 /* Waits for `job`, and frees it. Returns its output, or NULL if it failed. */
 char *kmr_ctl_program_finish(struct kmr_ctl_program_job *job);
 

@@ -1,0 +1,350 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Loads a snapshot of the cluster, and changes the live CIB. See cluster.h. */
+#include "kemarictl/vm/cluster.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/client.h"
+
+#define QUERY_TIMEOUT_MS 30000u
+#define CHANGE_TIMEOUT_MS 90000u
+#define NOT_CONNECTED 102 /* an exit status of Pacemaker's tools */
+#define ANY_CIB (KMR_CTL_CLUSTER_CIB | KMR_CTL_CLUSTER_CONFIG)
+
+/* ---- The parts ---- */
+
+enum source { CIB, MON, STATUS, SOURCE_COUNT };
+
+static const unsigned parts_of[SOURCE_COUNT] = {
+    [CIB] = ANY_CIB,
+    [MON] = KMR_CTL_CLUSTER_MON,
+    [STATUS] = KMR_CTL_CLUSTER_STATUS,
+};
+
+/* Snapshots share an answer by counting references, and never change it. */
+struct kmr_ctl_cluster_answer {
+    xmlDoc *doc;
+    struct kmr_info_status *status;
+    int err;
+    char *reason;
+};
+
+static void clear_answer(void *block)
+{
+    struct kmr_ctl_cluster_answer *answer = block;
+
+    xmlFreeDoc(answer->doc);
+    kmr_info_status_clear(&answer->status);
+    g_free(answer->reason);
+}
+
+/* Takes over the reference to `answer`, which may be NULL. */
+static void put(struct kmr_ctl_cluster *cluster, enum source source,
+                struct kmr_ctl_cluster_answer *answer)
+{
+    const xmlNode *root = answer ? xmlDocGetRootElement(answer->doc) : NULL;
+
+    if (cluster->answers[source]) {
+        g_rc_box_release_full(cluster->answers[source], clear_answer);
+    }
+    cluster->answers[source] = answer;
+    if (source == CIB) {
+        cluster->cib = root;
+        cluster->config = kmr_xml_child(root, "configuration");
+    } else if (source == MON) {
+        cluster->mon = root;
+    } else {
+        cluster->status = answer ? answer->status : NULL;
+    }
+}
+
+void kmr_ctl_cluster_share(struct kmr_ctl_cluster *cluster,
+                           const struct kmr_ctl_cluster *source)
+{
+    for (enum source i = CIB; i < SOURCE_COUNT; i++) {
+        struct kmr_ctl_cluster_answer *answer = source->answers[i];
+
+        put(cluster, i, answer ? g_rc_box_acquire(answer) : NULL);
+    }
+}
+
+void kmr_ctl_cluster_clear(struct kmr_ctl_cluster *cluster)
+{
+    kmr_ctl_cluster_share(cluster, &(struct kmr_ctl_cluster){});
+}
+
+kmr_err kmr_ctl_cluster_require(const struct kmr_ctl_cluster *cluster,
+                                unsigned parts)
+{
+    for (enum source i = CIB; i < SOURCE_COUNT; i++) {
+        const struct kmr_ctl_cluster_answer *answer = cluster->answers[i];
+
+        if (!(parts & parts_of[i])) {
+            continue;
+        }
+        if (!answer) {
+            return kmr_ctl_fail(-ENODATA, "%s was not asked",
+                                i == STATUS ? "kemarid" : "Pacemaker");
+        }
+        if (answer->err) {
+            return kmr_ctl_fail(answer->err, "%s", answer->reason);
+        }
+    }
+    return 0;
+}
+
+/* ---- Loading ---- */
+
+/* Converts the result of one of Pacemaker's tools to 0 or -errno. */
+static kmr_err explain(int result)
+{
+    if (result == 0) {
+        return 0;
+    }
+    if (result == NOT_CONNECTED) {
+        return kmr_ctl_fail(
+            -EHOSTDOWN,
+            geteuid() == 0
+                ? "Pacemaker does not respond; run: pcs cluster start"
+                : "Pacemaker refuses this user, or is stopped; try it as root");
+    }
+    g_autofree char *reason = g_strdup(kmr_ctl_last_error());
+
+    /* Callers would take -ENOENT for an object that does not exist. */
+    return kmr_ctl_fail(-EIO, "%s", g_strdelimit(reason, "\n", ' '));
+}
+
+static kmr_err parse_xml(enum source source, const char *text, xmlDoc **ret_doc)
+{
+    g_autoptr(xmlDoc) doc = kmr_xml_parse(text, strlen(text));
+    xmlNode *root = xmlDocGetRootElement(doc);
+
+    if (source == CIB && kmr_xml_is(root, "configuration")) {
+        xmlNode *cib = xmlNewDocNode(doc, NULL, BAD_CAST "cib", NULL);
+
+        xmlAddChild(cib, xmlDocSetRootElement(doc, cib));
+        root = cib;
+    }
+    if (source == CIB && !kmr_xml_is(root, "cib")) {
+        return kmr_ctl_fail(-EBADMSG, "cibadmin has printed invalid XML");
+    }
+    if (source == MON && !kmr_xml_find(root, "summary | nodes | resources")) {
+        return kmr_ctl_fail(-EIO,
+                            "crm_mon shows no resources; check `pcs status`");
+    }
+    *ret_doc = g_steal_pointer(&doc);
+    return 0;
+}
+
+static kmr_err await_xml(enum source source, struct kmr_ctl_program_job *job,
+                         xmlDoc **ret_doc)
+{
+    g_autofree char *out = NULL;
+
+    TRY(explain(kmr_ctl_program_await(job, &out)));
+    return parse_xml(source, out, ret_doc);
+}
+
+static void load_xml(struct kmr_ctl_cluster *cluster, enum source source,
+                     struct kmr_ctl_program_job *job)
+{
+    auto answer = g_rc_box_new0(struct kmr_ctl_cluster_answer);
+
+    answer->err = CATCH(&answer->reason, await_xml(source, job, &answer->doc));
+    put(cluster, source, answer);
+}
+
+static void load_status(struct kmr_ctl_cluster *cluster, uint32_t timeout_ms)
+{
+    auto answer = g_rc_box_new0(struct kmr_ctl_cluster_answer);
+    int wait_ms = (int)MIN(timeout_ms, KMR_CTL_CLIENT_WAIT_MS);
+    json_auto_t *reply = NULL;
+
+    answer->err = CATCH(&answer->reason, kmr_ctl_client_call(KMR_ARGV("status"),
+                                                             wait_ms, &reply));
+    answer->status = kmr_info_status_new(reply);
+    put(cluster, STATUS, answer);
+}
+
+kmr_err kmr_ctl_cluster_load(struct kmr_ctl_cluster *cluster, unsigned parts)
+{
+    uint32_t timeout_ms = cluster->timeout_ms ?: QUERY_TIMEOUT_MS;
+    struct kmr_ctl_program_job *cibadmin = NULL, *crm_mon = NULL;
+
+    if (parts & ANY_CIB) {
+        cibadmin =
+            kmr_ctl_program_start(parts & KMR_CTL_CLUSTER_CIB
+                                      ? KMR_ARGV("cibadmin", "--query")
+                                      : KMR_ARGV("cibadmin", "--query",
+                                                 "--scope", "configuration"),
+                                  timeout_ms);
+    }
+    if (parts & KMR_CTL_CLUSTER_MON) {
+        /* The excluded sections would be most of the output. */
+        crm_mon = kmr_ctl_program_start(
+            KMR_ARGV("crm_mon", "-1", "--inactive", "--output-as=xml",
+                     "--exclude=attributes,failcounts,fencing,operations"),
+            timeout_ms);
+    }
+    if (parts & KMR_CTL_CLUSTER_STATUS) {
+        load_status(cluster, timeout_ms);
+    }
+    if (cibadmin) {
+        load_xml(cluster, CIB, cibadmin);
+    }
+    if (crm_mon) {
+        load_xml(cluster, MON, crm_mon);
+    }
+    return kmr_ctl_cluster_require(cluster, parts);
+}
+
+static kmr_err parse_part(struct kmr_ctl_cluster *cluster, enum source source,
+                          const char *text)
+{
+    struct kmr_ctl_cluster_answer answer = {};
+
+    if (!text) {
+        return 0;
+    }
+    if (source == STATUS) {
+        json_auto_t *reply = json_loads(text, 0, NULL);
+
+        if (!reply) {
+            return kmr_ctl_fail(-EBADMSG, "invalid reply from kemarid");
+        }
+        answer.status = kmr_info_status_new(reply);
+    } else {
+        TRY(parse_xml(source, text, &answer.doc));
+    }
+    put(cluster, source, g_rc_box_dup(sizeof(answer), &answer));
+    return 0;
+}
+
+kmr_err kmr_ctl_cluster_parse(struct kmr_ctl_cluster *cluster, const char *cib,
+                              const char *mon, const char *status)
+{
+    TRY(parse_part(cluster, CIB, cib));
+    TRY(parse_part(cluster, MON, mon));
+    return parse_part(cluster, STATUS, status);
+}
+
+/* ---- Changes of the configuration ---- */
+
+/* Returns a CIB with only `config`, as crm_diff needs it, to g_free(). */
+static char *dump(const xmlNode *config)
+{
+    g_autoptr(xmlDoc) doc = kmr_xml_collect(config, ".", "cib");
+
+    /* Without a feature set, crm_diff prints an obsolete format. */
+    kmr_xml_set(xmlDocGetRootElement(doc), "crm_feature_set", "3.0.9");
+    return kmr_xml_dump(doc, "UTF-8");
+}
+
+static void free_copy(void *block)
+{
+    xmlDoc *copy = block;
+
+    g_free(copy->_private);
+    xmlFreeDoc(copy);
+}
+
+kmr_err kmr_ctl_cluster_edit(const struct kmr_ctl_cluster *cluster,
+                             xmlNode **ret_config)
+{
+    TRY(kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_CONFIG));
+    if (!kmr_xml_find(cluster->config, "self::*[resources][constraints]")) {
+        return kmr_ctl_fail(-EACCES, "this user cannot read the whole CIB");
+    }
+    xmlDoc *copy = kmr_ctl_keep(xmlCopyDoc(cluster->cib->doc, 1), free_copy);
+
+    /* A difference from a newer snapshot would revert the changes of others. */
+    copy->_private = dump(cluster->config);
+    *ret_config = kmr_xml_child(xmlDocGetRootElement(copy), "configuration");
+    return 0;
+}
+
+static kmr_err make_patch(const char *old, const char *new, char **ret_patch)
+{
+    /* crm_diff exits with 1 if it has printed a difference. */
+    static const char script[] =
+        "patch=$(crm_diff --no-version --original $0 --new /dev/stdin) || "
+        "[ -n \"$patch\" ] && printf %s \"$patch\"";
+    KMR_CTL_FD_AUTO int fd = memfd_create("cib", MFD_CLOEXEC);
+    const char *path = kmr_ctl_text("/proc/%d/fd/%d", getpid(), fd);
+
+    if (dprintf(fd, "%s", old) < 0) {
+        return kmr_ctl_error_file("write", path, -errno);
+    }
+    return explain(kmr_ctl_program_run(KMR_ARGV("sh", "-c", script, path), new,
+                                       QUERY_TIMEOUT_MS, ret_patch));
+}
+
+/* The snapshot may be hours old, so this asks again. */
+static kmr_err require_quorum(void)
+{
+    g_autofree char *out = NULL;
+    g_autoptr(xmlDoc) doc = NULL;
+
+    TRY(explain(kmr_ctl_program_run(
+        KMR_ARGV("cibadmin", "--query", "--no-children", "--xpath", "/cib"),
+        NULL, QUERY_TIMEOUT_MS, &out)));
+    TRY(parse_xml(CIB, out, &doc));
+    if (!kmr_xml_find(xmlDocGetRootElement(doc),
+                      "@have-quorum[.='1' or .='true']")) {
+        return kmr_ctl_fail(
+            -ENOLINK,
+            "this node has no quorum; start more nodes, and try again");
+    }
+    return 0;
+}
+
+kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster, xmlNode *config)
+{
+    g_autofree char *edited = dump(config), *patch = NULL;
+
+    if (g_str_equal(edited, config->doc->_private)) {
+        return 0;
+    }
+    TRY(make_patch(config->doc->_private, edited, &patch));
+    if (!strchr(patch, '<')) {
+        return 0;
+    }
+    TRY(require_quorum());
+    TRY(explain(
+        kmr_ctl_program_run(KMR_ARGV("cibadmin", "--patch", "--xml-pipe"),
+                            patch, CHANGE_TIMEOUT_MS, NULL)));
+    g_free(config->doc->_private);
+    config->doc->_private = g_steal_pointer(&edited);
+    return kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CIB);
+}
+
+/* ---- Requests to the controller ---- */
+
+kmr_err kmr_ctl_cluster_cleanup(const char *id)
+{
+    return kmr_ctl_program_run(KMR_ARGV("crm_resource", "--cleanup",
+                                        "--resource", id),
+                               NULL, CHANGE_TIMEOUT_MS, NULL);
+}
+
+kmr_err kmr_ctl_cluster_reprobe(const char *id, const char *node)
+{
+    return kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh",
+                                        "--resource", id,
+                                        node ? "--node" : NULL, node),
+                               NULL, CHANGE_TIMEOUT_MS, NULL);
+}
+
+kmr_err kmr_ctl_cluster_settle(uint32_t timeout_ms)
+{
+    return kmr_ctl_program_run(KMR_ARGV("crm_resource", "--wait"), NULL,
+                               timeout_ms, NULL);
+}

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_CLUSTER_H
+#define KMR_KEMARICTL_VM_CLUSTER_H
+
+/*
+ * A snapshot of the cluster. A command loads it once, and computes on it with
+ * pure functions. A wait loads the parts again that it watches. To change the
+ * CIB, a command edits a copy of the configuration (cib.h), and commits that.
+ *
+ * No other module runs cibadmin, crm_mon or crm_resource. The calling user's
+ * ACLs apply.
+ */
+
+#include <stdint.h>
+
+#include <libxml/tree.h>
+
+#include "common/info.h"
+#include "kemarictl/util/error.h"
+
+enum kmr_ctl_cluster_part {
+    KMR_CTL_CLUSTER_CIB = 1,    /* `cib` and `config` */
+    KMR_CTL_CLUSTER_CONFIG = 2, /* the same, but without the large <status> */
+    KMR_CTL_CLUSTER_MON = 4,    /* `mon` */
+    KMR_CTL_CLUSTER_STATUS = 8, /* `status` */
+    KMR_CTL_CLUSTER_PACEMAKER = KMR_CTL_CLUSTER_CIB | KMR_CTL_CLUSTER_MON,
+    KMR_CTL_CLUSTER_ALL = KMR_CTL_CLUSTER_PACEMAKER | KMR_CTL_CLUSTER_STATUS,
+};
+
+/* A zeroed snapshot is empty. A pointer into a part ends with its next load. */
+struct kmr_ctl_cluster {
+    uint32_t timeout_ms; /* The caller may shorten the wait for each part. */
+
+    /* These are NULL while their part is absent. */
+    const xmlNode *cib;    /* <cib> */
+    const xmlNode *config; /* its <configuration> */
+    const xmlNode *mon;    /* crm_mon's summary, nodes, resources, failures */
+
+    /* After a failed load, kemarid's status is empty and not `present`. */
+    struct kmr_info_status *status;
+
+    struct kmr_ctl_cluster_answer *answers[3]; /* private */
+};
+
+/*
+ * Replaces `parts`, which are fetched side by side, and keeps the others. Then
+ * returns like kmr_ctl_cluster_require(). A caller that can do without a part
+ * uses QUIETLY().
+ */
+kmr_err kmr_ctl_cluster_load(struct kmr_ctl_cluster *cluster, unsigned parts);
+
+/* Fails with the reason why one of `parts` is absent. That is never -ENOENT. */
+kmr_err kmr_ctl_cluster_require(const struct kmr_ctl_cluster *cluster,
+                                unsigned parts);
+
+/*
+ * Replaces the parts whose text is not NULL, without any process: the output of
+ * `cibadmin --query`, of `crm_mon --output-as=xml`, and kemarid's JSON status.
+ */
+kmr_err kmr_ctl_cluster_parse(struct kmr_ctl_cluster *cluster, const char *cib,
+                              const char *mon, const char *status);
+
+/* Gives `cluster` the parts of `source`. A later load affects only one. */
+void kmr_ctl_cluster_share(struct kmr_ctl_cluster *cluster,
+                           const struct kmr_ctl_cluster *source);
+
+/* Empties `cluster`. The attribute does so at the end of a scope. */
+void kmr_ctl_cluster_clear(struct kmr_ctl_cluster *cluster);
+#define KMR_CTL_CLUSTER_AUTO __attribute__((cleanup(kmr_ctl_cluster_clear)))
+
+/*
+ * Gets the <configuration> in a copy of the whole CIB, as a scratch value. The
+ * copy outlasts a load.
+ */
+kmr_err kmr_ctl_cluster_edit(const struct kmr_ctl_cluster *cluster,
+                             xmlNode **ret_config);
+
+/*
+ * Applies what has changed in that copy since it was made or last committed, in
+ * one step, and loads the CIB again. Other changes of the CIB are kept. This is
+ * refused without quorum, where the change could be lost or undo another.
+ */
+kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster,
+                               xmlNode *config);
+
+/* Makes Pacemaker forget the failures of the resource `id`. */
+kmr_err kmr_ctl_cluster_cleanup(const char *id);
+
+/* Makes Pacemaker probe the resource `id` again on `node`, or on all nodes. */
+kmr_err kmr_ctl_cluster_reprobe(const char *id, const char *node);
+
+/* Waits until Pacemaker has no action left, for at most `timeout_ms`. */
+kmr_err kmr_ctl_cluster_settle(uint32_t timeout_ms);
+
+#endif
