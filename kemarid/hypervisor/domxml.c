@@ -287,6 +287,40 @@ int kmr_domxml_read_file(const char *path, struct kmr_domxml **ret_dom,
     return kmr_domxml_read_text(text, (size_t)len, path, ret_dom, ret_error);
 }
 
+struct kmr_domxml *kmr_domxml_copy(const struct kmr_domxml *dom)
+{
+    struct kmr_domxml *copy = g_memdup2(dom, sizeof(*dom));
+
+    copy->doc = xmlCopyDoc(dom->doc, 1);
+    copy->source = g_strdup(dom->source);
+    copy->name = g_strdup(dom->name);
+    copy->vm = g_strdup(dom->vm);
+    copy->emulator = g_strdup(dom->emulator);
+    return copy;
+}
+
+static void free_values(struct kmr_domxml *dom)
+{
+    g_free(dom->name);
+    g_free(dom->vm);
+    g_free(dom->emulator);
+}
+
+int kmr_domxml_refresh(struct kmr_domxml *dom,
+                       struct kmr_domxml_error *ret_error)
+{
+    struct kmr_domxml fresh = { .doc = dom->doc, .source = dom->source };
+    int err = validate(&fresh, ret_error);
+
+    if (err) {
+        free_values(&fresh);
+        return err;
+    }
+    free_values(dom);
+    *dom = fresh;
+    return 0;
+}
+
 void kmr_domxml_free(struct kmr_domxml *dom)
 {
     if (!dom) {
@@ -296,9 +330,7 @@ void kmr_domxml_free(struct kmr_domxml *dom)
         xmlFreeDoc(dom->doc);
     }
     g_free(dom->source);
-    g_free(dom->name);
-    g_free(dom->vm);
-    free(dom->emulator);
+    free_values(dom);
     g_free(dom);
 }
 

@@ -54,6 +54,16 @@ int kmr_domxml_read_text(const char *text, size_t len, const char *source,
                          struct kmr_domxml **ret_dom,
                          struct kmr_domxml_error *ret_error);
 
+/* Returns a domain with its own copy of the tree. */
+struct kmr_domxml *kmr_domxml_copy(const struct kmr_domxml *dom);
+
+/*
+ * Validates the tree again after an edit. On success, the getters have new
+ * results, and their former strings are freed.
+ */
+int kmr_domxml_refresh(struct kmr_domxml *dom,
+                       struct kmr_domxml_error *ret_error);
+
 /* Frees a domain and the strings that its getters returned. NULL is allowed. */
 void kmr_domxml_free(struct kmr_domxml *dom);
 

@@ -25,7 +25,9 @@ kemarictl_SOURCES = \
 	%D%/disk/backup_store.c %D%/disk/backup_store.h \
 	%D%/disk/chain.c %D%/disk/chain.h \
 	%D%/disk/digest.c %D%/disk/digest.h \
+	%D%/disk/disk.c %D%/disk/disk.h \
 	%D%/disk/disk_copy.c %D%/disk/disk_copy.h \
+	%D%/disk/domain.c %D%/disk/domain.h \
 	%D%/disk/image_size.c %D%/disk/image_size.h \
 	%D%/disk/image_tool.c %D%/disk/image_tool.h \
 	%D%/disk/lvm.c %D%/disk/lvm.h \

@@ -161,7 +161,7 @@ static kmr_err create_image(const char *path, const char *name)
 }
 
 /* `parent` is the path of the previous backup relative to `path`, or NULL. */
-static kmr_err copy_disk(const char *vm, struct kmr_ctl_disk source,
+static kmr_err copy_disk(const char *vm, struct kmr_ctl_copy_end source,
                          const char *target, const char *path,
                          const char *parent)
 {
@@ -210,15 +210,15 @@ static kmr_err copy_all(const char *vm, const char *socket, const char *path,
          disk && !err; disk = kmr_domxml_next_writable(dom, disk)) {
         KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = NULL;
         char target[64];
-        const struct kmr_ctl_disk export = { .socket = socket,
-                                             .export = target };
+        const struct kmr_ctl_copy_end export = { .socket = socket,
+                                                 .export = target };
 
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
                      sizeof(target));
         err = socket ? 0 : kmr_ctl_chain_open(disk, &chain);
         err = err ? err
-                  : copy_disk(vm, chain ? *KMR_CTL_DISK(chain) : export, target,
-                              path, parent);
+                  : copy_disk(vm, chain ? *KMR_CTL_COPY_END(chain) : export,
+                              target, path, parent);
     }
     kmr_domxml_free(dom);
     return err;

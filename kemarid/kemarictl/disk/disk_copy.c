@@ -41,7 +41,7 @@ struct extent {
 };
 
 struct side {
-    const struct kmr_ctl_disk *disk;
+    const struct kmr_ctl_copy_end *disk;
     struct kmr_ctl_image_tool server; /* that of a chain */
     struct nbd_handle *nbd;
     uint64_t bytes;
@@ -97,7 +97,7 @@ static kmr_err fail(struct side *side, const char *verb)
 
 static int connect_export(struct side *side)
 {
-    const struct kmr_ctl_disk *disk = side->disk;
+    const struct kmr_ctl_copy_end *disk = side->disk;
 
     if (disk->bitmap) {
         side->bitmap_context =
@@ -323,7 +323,7 @@ static kmr_err copy_ranges(struct side *from, struct side *to,
     return err;
 }
 
-kmr_err kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
+kmr_err kmr_ctl_disk_copy(const struct kmr_ctl_copy_end *source,
                           const struct kmr_ctl_chain *target, const char *label)
 {
     g_autoptr(GArray) ranges = NULL;
@@ -332,14 +332,14 @@ kmr_err kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
     return kmr_ctl_disk_copy_noting(source, target, label, &ranges, &bytes);
 }
 
-kmr_err kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
+kmr_err kmr_ctl_disk_copy_noting(const struct kmr_ctl_copy_end *source,
                                  const struct kmr_ctl_chain *target,
                                  const char *label, GArray **ret_ranges,
                                  uint64_t *ret_bytes)
 {
     g_autoptr(GArray) ranges =
         g_array_new(false, false, sizeof(struct kmr_ctl_disk_range));
-    const struct kmr_ctl_disk result = { .chain = target };
+    const struct kmr_ctl_copy_end result = { .chain = target };
     SIDE_AUTO struct side from = { .disk = source };
     SIDE_AUTO struct side to = { .disk = &result };
     struct progress progress = { .differences = ranges };
@@ -361,7 +361,7 @@ kmr_err kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
     return 0;
 }
 
-kmr_err kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk,
+kmr_err kmr_ctl_disk_copy_size(const struct kmr_ctl_copy_end *disk,
                                uint64_t *ret_bytes)
 {
     SIDE_AUTO struct side side = { .disk = disk };
@@ -373,8 +373,8 @@ kmr_err kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk,
     return err;
 }
 
-kmr_err kmr_ctl_disk_copy_read(const struct kmr_ctl_disk *disk, uint32_t bytes,
-                               void *ret_data)
+kmr_err kmr_ctl_disk_copy_read(const struct kmr_ctl_copy_end *disk,
+                               uint32_t bytes, void *ret_data)
 {
     SIDE_AUTO struct side side = { .disk = disk };
     int err = open_side(&side, false);
@@ -385,7 +385,8 @@ kmr_err kmr_ctl_disk_copy_read(const struct kmr_ctl_disk *disk, uint32_t bytes,
     return err;
 }
 
-kmr_err kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes)
+kmr_err kmr_ctl_disk_copy_zero(const struct kmr_ctl_copy_end *disk,
+                               uint32_t bytes)
 {
     SIDE_AUTO struct side side = { .disk = disk };
     int err = open_side(&side, true);

@@ -16,7 +16,7 @@
 #include "kemarictl/util/error.h"
 
 /* A disk is either a chain of images, or an export of a running NBD server. */
-struct kmr_ctl_disk {
+struct kmr_ctl_copy_end {
     const struct kmr_ctl_chain *chain;
     const char *socket, *export; /* the server's Unix socket, and a name */
     /*
@@ -32,18 +32,20 @@ struct kmr_ctl_disk_range {
     uint64_t start, end;
 };
 
-#define KMR_CTL_DISK(images) (&(const struct kmr_ctl_disk){ .chain = (images) })
+#define KMR_CTL_COPY_END(images) \
+    (&(const struct kmr_ctl_copy_end){ .chain = (images) })
 
 /* Gets the size of `disk` as a guest sees it. */
-kmr_err kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk,
+kmr_err kmr_ctl_disk_copy_size(const struct kmr_ctl_copy_end *disk,
                                uint64_t *ret_bytes);
 
 /* Reads the first `bytes` of `disk`. */
-kmr_err kmr_ctl_disk_copy_read(const struct kmr_ctl_disk *disk, uint32_t bytes,
-                               void *ret_data);
+kmr_err kmr_ctl_disk_copy_read(const struct kmr_ctl_copy_end *disk,
+                               uint32_t bytes, void *ret_data);
 
 /* Zeroes the first `bytes` of `disk`, and flushes it. */
-kmr_err kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes);
+kmr_err kmr_ctl_disk_copy_zero(const struct kmr_ctl_copy_end *disk,
+                               uint32_t bytes);
 
 /*
  * Copies `source` to the start of `target`, zeroes the rest, and flushes it.
@@ -51,7 +53,7 @@ kmr_err kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes);
  * has failed, and -ENOSPC before the file system of `target` is full
  * (free_space.h).
  */
-kmr_err kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
+kmr_err kmr_ctl_disk_copy(const struct kmr_ctl_copy_end *source,
                           const struct kmr_ctl_chain *target,
                           const char *label);
 
@@ -59,7 +61,7 @@ kmr_err kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
  * Does the same, and gets a new array of ranges that cover all differences. The
  * sum of the bytes that were written goes to `ret_bytes`.
  */
-kmr_err kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
+kmr_err kmr_ctl_disk_copy_noting(const struct kmr_ctl_copy_end *source,
                                  const struct kmr_ctl_chain *target,
                                  const char *label, GArray **ret_ranges,
                                  uint64_t *ret_bytes);

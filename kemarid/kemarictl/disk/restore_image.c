@@ -118,8 +118,8 @@ static kmr_err check_device(const struct kmr_ctl_restore_image *image)
 
     /* The running QEMU has locked a local device against the tools. */
     if (is_remote(image)) {
-        err =
-            kmr_ctl_disk_copy_size(KMR_CTL_DISK(&device), &room.virtual_bytes);
+        err = kmr_ctl_disk_copy_size(KMR_CTL_COPY_END(&device),
+                                     &room.virtual_bytes);
     } else if ((err = kmr_image_inspect(image->path, "raw", 0, &room, why))) {
         err = kmr_ctl_fail(err, "%s", why);
     }
@@ -228,7 +228,8 @@ kmr_err kmr_ctl_restore_image_check(const struct kmr_ctl_restore_image *image)
         return 0;
     }
     if ((err = kmr_ctl_image_tool_check(image->result)) ||
-        (err = kmr_ctl_disk_copy_size(KMR_CTL_DISK(image->result), &bytes))) {
+        (err =
+             kmr_ctl_disk_copy_size(KMR_CTL_COPY_END(image->result), &bytes))) {
         return kmr_ctl_error_prefix(err, "%s: ", image->path);
     }
     return bytes >= image->bytes
@@ -247,7 +248,7 @@ kmr_err kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
     g_autofree char *name = g_build_filename(path, image->file, NULL);
     g_autofree char *link = g_build_filename("..", parent, image->file, NULL);
     KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, image->file);
-    const struct kmr_ctl_disk present = { .chain = image->result };
+    const struct kmr_ctl_copy_end present = { .chain = image->result };
     struct kmr_ctl_chain below, overlay = {
         .name = name, .format = "qcow2", .fd = fd, .backing = &below
     };
@@ -293,8 +294,8 @@ static kmr_err check_growth(const struct kmr_ctl_restore_image *image)
 static kmr_err write_differences(const struct kmr_ctl_restore_image *image)
 {
     g_autofree char *label = g_strconcat("rolling back ", image->target, NULL);
-    const struct kmr_ctl_disk backup = { .chain = image->source,
-                                         .ranges = image->differences };
+    const struct kmr_ctl_copy_end backup = { .chain = image->source,
+                                             .ranges = image->differences };
 
     return kmr_ctl_disk_copy(&backup, image->result, label);
 }
@@ -312,7 +313,7 @@ static kmr_err write_disk(const struct kmr_ctl_restore_image *image)
                     kmr_ctl_image_tool_create(image->result, image->bytes));
     }
     err = err ? err
-              : CATCH(&error, kmr_ctl_disk_copy(KMR_CTL_DISK(image->source),
+              : CATCH(&error, kmr_ctl_disk_copy(KMR_CTL_COPY_END(image->source),
                                                 image->result, label));
     return err ? kmr_ctl_fail(err, "cannot unpack the new %s: %s", image->path,
                               error)
@@ -404,9 +405,9 @@ static kmr_err save_disk(const struct kmr_ctl_restore_image *image,
     uint64_t bytes;
 
     if ((err = MIN(fd, 0)) ||
-        (err = kmr_ctl_disk_copy_size(KMR_CTL_DISK(&disk), &bytes)) ||
+        (err = kmr_ctl_disk_copy_size(KMR_CTL_COPY_END(&disk), &bytes)) ||
         (err = kmr_ctl_image_tool_create(file, bytes)) ||
-        (err = kmr_ctl_disk_copy(KMR_CTL_DISK(&disk), file, label)) ||
+        (err = kmr_ctl_disk_copy(KMR_CTL_COPY_END(&disk), file, label)) ||
         (err = kmr_ctl_root_dir_rename(store, partial, kept))) {
         kmr_ctl_root_dir_remove(store, partial);
         return err;

@@ -87,7 +87,7 @@ kmr_err kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state)
 
     if ((!file || access(file, F_OK) == 0 || errno != ENOENT) &&
         ((err = kmr_ctl_chain_open_top(disk, &image)) ||
-         (err = kmr_ctl_disk_copy_read(KMR_CTL_DISK(image),
+         (err = kmr_ctl_disk_copy_read(KMR_CTL_COPY_END(image),
                                        KMR_DOMXML_TPM_BYTES, slots)))) {
         return err;
     }
@@ -118,7 +118,7 @@ kmr_err kmr_ctl_tpm_image_erase(const xmlNode *disk)
 
     if (!file) {
         TRY(kmr_ctl_chain_open_top(disk, &image));
-        return kmr_ctl_disk_copy_zero(KMR_CTL_DISK(image),
+        return kmr_ctl_disk_copy_zero(KMR_CTL_COPY_END(image),
                                       KMR_DOMXML_TPM_BYTES);
     }
     directory = g_path_get_dirname(file);
