@@ -13,6 +13,7 @@ kemarid_common_libkmrcommon_a_SOURCES = \
 	kemarid/common/health_limits.c kemarid/common/health_limits.h \
 	kemarid/common/info.c kemarid/common/info.h \
 	kemarid/common/info_fields.h \
+	kemarid/common/info_type.h \
 	kemarid/common/ipc.c kemarid/common/ipc.h \
 	kemarid/common/ipc_async.c kemarid/common/ipc_async.h \
 	kemarid/common/ipc_wire.h \

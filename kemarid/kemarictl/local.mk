@@ -70,6 +70,7 @@ kemarictl_SOURCES = \
 	%D%/vm/records.c %D%/vm/records.h \
 	%D%/vm/scheduler.c %D%/vm/scheduler.h \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
+	%D%/vm/task.c %D%/vm/task.h \
 	%D%/vm/transfer.c %D%/vm/transfer.h \
 	%D%/vm/undo_space.c %D%/vm/undo_space.h \
 	%D%/vm/unfinished.c %D%/vm/unfinished.h \
@@ -118,7 +119,7 @@ kemarictl_SOURCES = \
 	%D%/monitor/overview.c %D%/monitor/overview.h \
 	%D%/monitor/report.c \
 	%D%/monitor/status.c \
-	%D%/monitor/streams.c %D%/monitor/streams.h \
+	%D%/monitor/streams.c \
 	%D%/monitor/summary.c %D%/monitor/summary.h \
 	%D%/doctor/bond.c %D%/doctor/bond.h \
 	%D%/doctor/condition.c %D%/doctor/condition.h \

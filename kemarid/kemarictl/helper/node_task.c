@@ -18,7 +18,6 @@
 #include "kemarictl/estimate/link_probe.h"
 #include "kemarictl/helper/prepare_tpm.h"
 #include "kemarictl/helper/qualify.h"
-#include "kemarictl/monitor/streams.h"
 #include "kemarictl/operate/move_disk_node.h"
 #include "kemarictl/operate/upgrade_node.h"
 #include "kemarictl/util/command.h"
@@ -32,6 +31,7 @@
 #include "kemarictl/vm/nvram.h"
 #include "kemarictl/vm/nvram_copy.h"
 #include "kemarictl/vm/records.h"
+#include "kemarictl/vm/task.h"
 
 #define VIRSH_TIMEOUT_MS 55000u /* kemarid kills a task after a minute. */
 
@@ -160,7 +160,6 @@ static const struct {
     { "resync", resync },
     { "select-emulator", select_emulator },
     { "storage", kmr_ctl_storage_removal_node },
-    { "streams", kmr_ctl_streams_node },
     { "survey", kmr_ctl_survey_node },
     { "virsh", virsh },
 };
@@ -197,9 +196,7 @@ static int node_task_main(const struct kmr_ctl_args *args)
                                    json_object_get(message, "request")));
         }
     }
-    fputs("kemarictl node-task: expected a known task as JSON on stdin\n",
-          stderr);
-    return KMR_CTL_USAGE;
+    return kmr_ctl_task_serve(args->operands[0], message);
 }
 
 KMR_CTL_COMMAND(node_task) = {

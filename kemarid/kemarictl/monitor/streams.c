@@ -1,79 +1,101 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Collects the statistics that only the node of each primary has. */
-#include "kemarictl/monitor/streams.h"
-
 #include <stdio.h>
-
-#include <glib.h>
+#include <stdlib.h>
 
 #include "kemarictl/util/command.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/task.h"
 
-json_t *kmr_ctl_streams_node(const char *node, const json_t *request)
+#define SENDER(X, OPTIONAL) \
+    X(name, TEXT)           \
+    X(node, TEXT)           \
+    X(stream, OBJECT(stream))
+KMR_INFO_TYPE(sender, SENDER);
+
+#define STREAMS_REPLY(X, OPTIONAL) X(items, LIST(sender))
+KMR_CTL_TASK(streams, KMR_CTL_NO_FIELDS, STREAMS_REPLY, .name = "streams",
+             .form = KMR_CTL_REPLY_ITEMS);
+
+static kmr_err streams_run(const struct streams_request *,
+                           struct streams_reply *reply)
 {
-    KMR_INFO_AUTO struct kmr_info_status *status =
-        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
-    json_t *list = json_array();
+    /* The reply points into the status, and the process ends with the task. */
+    static struct kmr_info_status *status;
 
-    (void)request;
+    TRY(kmr_ctl_client_get_status(NULL, &status));
     KMR_INFO_EACH(pair, status->pairs) {
+        struct kmr_info_sender sender = { .name = pair->name,
+                                          .node = kmr_ctl_task_node(),
+                                          .stream = pair->stream };
+
         if (pair->stream.present) {
-            json_array_append_new(
-                list,
-                json_pack("{s:s, s:s, s:o}", "name", pair->name, "node", node,
-                          "stream", kmr_info_stream_write(&pair->stream)));
+            KMR_CTL_APPEND_COPY(reply->items, sender);
         }
     }
-    return list;
+    return 0;
 }
 
-static void print_text(const json_t *pairs)
+static int compare_names(const void *a, const void *b)
+{
+    const struct kmr_info_sender *const *left = a, *const *right = b;
+
+    return strverscmp((*left)->name, (*right)->name);
+}
+
+static kmr_err collect(struct kmr_info_sender ***ret_senders)
+{
+    struct streams_answer **answers = NULL;
+    struct kmr_info_sender **senders = NULL;
+
+    TRY(KMR_CTL_CALL_ALL(streams, kmr_ctl_online_nodes,
+                         &(struct streams_request){}, &answers));
+    KMR_INFO_EACH(answer, answers) {
+        KMR_INFO_EACH(sender, answer->reply.items) {
+            KMR_CTL_APPEND(senders, sender);
+        }
+    }
+    if (senders) {
+        qsort(senders, kmr_info_count(senders), sizeof(void *), compare_names);
+    }
+    *ret_senders = senders;
+    return 0;
+}
+
+static void print_text(struct kmr_info_sender **senders)
 {
     int width = (int)strlen("VM");
-    const json_t *pair;
-    size_t i;
 
-    json_array_foreach(pairs, i, pair) {
-        width = MAX(width, (int)strlen(kmr_ctl_json_str(pair, "name")));
+    KMR_INFO_EACH(sender, senders) {
+        width = MAX(width, (int)strlen(sender->name));
     }
     printf("%-*s  %10s  %10s  %10s  RUNS ON\n", width, "VM", "HOLD P50",
            "HOLD P99", "SENT");
-    json_array_foreach(pairs, i, pair) {
-        struct kmr_info_stream stream =
-            kmr_info_stream_read(NULL, json_object_get(pair, "stream"));
+    KMR_INFO_EACH(sender, senders) {
+        const struct kmr_info_stream *stream = &sender->stream;
 
-        printf("%-*s  %7.1f ms  %7.1f ms  %6.2f GiB  %s\n", width,
-               kmr_ctl_json_str(pair, "name"),
-               (double)stream.hold_us.p50 / 1000,
-               (double)stream.hold_us.p99 / 1000,
-               (double)stream.bytes / (1 << 30),
-               kmr_ctl_json_str(pair, "node"));
+        printf("%-*s  %7.1f ms  %7.1f ms  %6.2f GiB  %s\n", width, sender->name,
+               (double)stream->hold_us.p50 / 1000,
+               (double)stream->hold_us.p99 / 1000,
+               (double)stream->bytes / (1 << 30), sender->node);
     }
 }
 
 static int streams_main(const struct kmr_ctl_args *args)
 {
-    json_auto_t *results = NULL;
-    g_autofree char *error = NULL;
-    json_t *pairs = json_array(), *result;
-    json_auto_t *root = json_pack("{s:o}", "pairs", pairs);
-    const char *node;
+    struct kmr_info_sender **senders = NULL;
+    int err = collect(&senders);
 
-    if (CATCH(&error, kmr_ctl_nodes_run("streams", NULL, &results)) != 0) {
-        return kmr_ctl_error_exit_status(error);
-    }
-    json_object_foreach(results, node, result) {
-        for (size_t i = 0; i < json_array_size(result); i++) {
-            kmr_ctl_json_insert_by_name(pairs, json_array_get(result, i));
-        }
+    if (err) {
+        return kmr_ctl_error_report(err);
     }
     if (args->format == KMR_CTL_TEXT) {
-        print_text(pairs);
+        print_text(senders);
     } else {
+        json_auto_t *root =
+            json_pack("{s:o}", "pairs", kmr_info_sender_write_list(senders));
+
         kmr_ctl_output_print(root, args->format);
     }
     return KMR_CTL_SUCCESS;
