@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A guest moves from the last release's emulator, but not from 0.1.0."""
+"""A guest moves from the last release's emulator, but not from 0.2.0."""
 
 import pytest
 
@@ -15,13 +15,9 @@ from kmrtest.qmp import QemuError
 
 pytestmark = pytest.mark.timeout(1800)  # The first run builds that emulator.
 
-each_peer = pytest.mark.parametrize(
-    "release", sorted(build.RELEASES.keys() - {"0.1.0"}))
 
-
-@each_peer
-def test_guest_moves_from_a_release(qemu, release):
-    new, old = qemu.emulator, build.release_emulator(release)
+def test_guest_moves_from_a_release(qemu):
+    new, old = qemu.emulator, build.release_emulator(build.RELEASE)
     a, b = two_nodes(qemu, 32 * REGION)
     a.memory_mib = b.memory_mib = 128
     fill(a, 0, MIB)
@@ -34,7 +30,7 @@ def test_guest_moves_from_a_release(qemu, release):
     vm.confirm()
     for region in range(12):
         vm.complete((OUT, region * REGION, BLOCK))
-    # These pages exceed the old cache, and the largest burst needs parts.
+    # The largest burst needs parts.
     for byte, mib in enumerate((8, 40, 8, 100)):
         a.bus("memset", 16 * MIB, mib * MIB, byte)
         a.bus("writeb", 16 * MIB + byte, 0xff)
@@ -46,11 +42,6 @@ def test_guest_moves_from_a_release(qemu, release):
     vm.hand_over()
 
     qemu.emulator = old
-    if release == "0.2.0":
-        with pytest.raises(QemuError, match="the standby has an old emulator"):
-            vm.protect(a)
-        a.kill()
-        qemu.emulator = new
     vm.protect(a)
     vm.complete((OUT, 0, BLOCK))
     vm.assert_in_sync()
@@ -97,9 +88,8 @@ def test_spare_in_the_old_emulator_is_refused(qemu):
     vm.assert_in_sync()
 
 
-@each_peer
-def test_old_primary_feeds_a_new_spare(qemu, release):
-    new, qemu.emulator = qemu.emulator, build.release_emulator(release)
+def test_old_primary_feeds_a_new_spare(qemu):
+    new, qemu.emulator = qemu.emulator, build.release_emulator(build.RELEASE)
     vm = SpareVm(qemu, size=MIB)
     qemu.emulator = new
     vm.add_spare()
@@ -109,13 +99,13 @@ def test_old_primary_feeds_a_new_spare(qemu, release):
 
 
 @pytest.mark.parametrize("old_side", ["primary", "standby"])
-def test_release_0_1_0_is_refused(qemu, old_side):
+def test_release_0_2_0_is_refused(qemu, old_side):
     emulators = {"primary": qemu.emulator, "standby": qemu.emulator,
-                 old_side: build.release_emulator("0.1.0")}
+                 old_side: build.release_emulator("0.2.0")}
     a, b = two_nodes(qemu)
     qemu.emulator = emulators["primary"]
     vm = Vm(a)
     qemu.emulator = emulators["standby"]
-    with pytest.raises(QemuError, match="version 22 .*to Kemari 0.2 first"):
+    with pytest.raises(QemuError, match="version 26 .*to Kemari 0.3 first"):
         vm.protect(b)
     vm.complete((OUT, 0, BLOCK))

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.parallel, pytest.mark.ci]
 STREAMS = Path(__file__).with_name("streams")
 OLDEST, NEWEST = series.stream_versions()
 RECORDINGS = sorted(os.listdir(STREAMS))
-TOO_OLD = ["devices.v22.xz", "replicated-disk.v22.xz"]  # of release 0.1.0
+TOO_OLD = ["devices.v26.xz", "replicated-disk.v26.xz"]  # of release 0.2.0
 DATA = random.Random(0).randbytes(BLOCK)
 
 
@@ -185,15 +185,15 @@ def test_takes_over_from_a_recorded_stream(qemu, name):
 
 
 @pytest.mark.parametrize("name", TOO_OLD)
-def test_refuses_a_recorded_stream_of_release_0_1_0(qemu, name):
+def test_refuses_a_recorded_stream_of_release_0_2_0(qemu, name):
     scenario = SCENARIOS[name.split(".")[0]](qemu)
 
     event = recording.replay(load(name), scenario.start_standby(),
                              **scenario.settings)
 
     assert event["state"] == "failed"
-    assert "version 22" in event["reason"]
-    assert event["reason"].endswith("upgrade it to Kemari 0.2 first")
+    assert "version 26" in event["reason"]
+    assert event["reason"].endswith("upgrade it to Kemari 0.3 first")
 
 
 @pytest.mark.parametrize("changes, reason", [

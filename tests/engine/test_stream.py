@@ -26,7 +26,7 @@ pytestmark = pytest.mark.parallel
 MEMORY_MIB = 16
 STALL_MS = 2000  # the stream's timeout in the tests that wait for it
 OLD, NEW = 21, 99  # protocol versions
-UPGRADE_STEP = "upgrade it to Kemari 0.2 first"
+UPGRADE_STEP = "upgrade it to Kemari 0.3 first"
 # The magic numbers of the handshake messages, and the offsets of their fields
 HELLO, READY, REFUSED = b"KMRH", b"KMRY", b"KMRN"
 VERSION, RELEASE, RESERVED, OLDEST, EXTRA_LEN, HELLO_END = 4, 8, 60, 68, 72, 76
@@ -235,20 +235,13 @@ def test_accepts_a_newer_peer_that_supports_our_version(peers):
 
 
 @pytest.mark.ci
-def test_names_the_upgrade_for_a_standby_of_release_0_2_0(peers):
-    peers.connect(peers.listen_behind_proxy((HELLO, OLDEST, NEW),
-                                            (REFUSED, VERSION, 26)))
-    peers.assert_primary_gives_up("install that of Kemari 0.3 on its host$")
-
-
-@pytest.mark.ci
 @pytest.mark.parametrize("edits", [
-    pytest.param([(HELLO, VERSION, 22), (HELLO, OLDEST, 8)], id="primary"),
+    pytest.param([(HELLO, VERSION, 26), (HELLO, OLDEST, 26)], id="primary"),
     # Such a standby refuses first, and does not know the upgrade step.
-    pytest.param([(HELLO, OLDEST, NEW), (REFUSED, VERSION, 22)], id="standby")])
-def test_refuses_release_0_1_0(peers, edits):
+    pytest.param([(HELLO, OLDEST, NEW), (REFUSED, VERSION, 26)], id="standby")])
+def test_refuses_release_0_2_0(peers, edits):
     peers.connect(peers.listen_behind_proxy(*edits))
-    peers.assert_primary_gives_up(f"speaks version 22 .*{UPGRADE_STEP}$")
+    peers.assert_primary_gives_up(f"speaks version 26 .*{UPGRADE_STEP}$")
     peers.assert_standby_fails("the peer speaks")
 
 

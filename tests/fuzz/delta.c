@@ -7,7 +7,6 @@
 
 #include <zlib.h>
 
-#include "old_sender.h"
 #include "ram_model.h"
 #include "script.h"
 #include "stream.h"
@@ -15,18 +14,14 @@
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/stream/changes.h"
 #include "migration/kemari/stream/channel.h"
-#include "migration/kemari/stream/old-pages.h"
-#include "migration/kemari/stream/records.h"
 #include "migration/kemari/stream/stream.h"
 #include "qemu/bswap.h"
 
 enum input {
     COMPRESSED, /* a compressed stream from a peer */
     PLAIN,
-    OLD,      /* a stream from a peer of Kemari 0.2 */
     PROGRESS, /* the report of a backlog */
     SCRIPT,   /* see script.h */
-    OLD_SCRIPT,
     INPUTS,
 };
 
@@ -44,11 +39,6 @@ static void receive(const uint8_t *data, size_t size, enum input kind)
     kemari_checkpoint_init(&c);
     kemari_channel_setup(&channel, KEMARI_ROLE_STANDBY, NULL);
     kemari_channel_set_compressed(kind == COMPRESSED);
-    if (kind == OLD) {
-        g_autoptr(GArray) ram = kemari_records_list_ram();
-
-        kemari_old_pages_begin(ram, NULL);
-    }
     fuzz_in = (struct fuzz_stream){ .data = data, .size = size };
     for (;;) {
         bool good = kemari_stream_recv_checkpoint(&channel, &c, &err);
@@ -99,8 +89,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     enum input kind = size > 0 ? data[0] : INPUTS;
 
-    if (kind == SCRIPT || kind == OLD_SCRIPT) {
-        fuzz_script_run(data + 1, size - 1, kind == OLD_SCRIPT);
+    if (kind == SCRIPT) {
+        fuzz_script_run(data + 1, size - 1);
     } else if (kind == COMPRESSED) {
         receive_compressed(data + 1, size - 1);
     } else if (kind == PROGRESS) {
@@ -127,7 +117,7 @@ static void write_stream(const char *directory, enum input kind)
     uint64_t data[2 * FUZZ_PAGE / 8] = { 0 }, base[FUZZ_PAGE / 8];
     KemariCheckpoint c = { .device = (uint8_t *)data };
     KemariPagePair pair = { data, base };
-    struct fuzz_page page = { KEMARI_PAGE(1, 2), c.device };
+    const uint64_t page_id = KEMARI_PAGE(1, 2);
     Error *err = NULL;
 
     fuzz_reset_sender();
@@ -136,16 +126,12 @@ static void write_stream(const char *directory, enum input kind)
     for (c.seq = 1; c.seq <= 3; c.seq++) {
         memset(c.device + 61 * c.seq, (int)c.seq, 70);
         c.device_len = c.seq / 2 * FUZZ_PAGE + 5;
-        if (kind == OLD) {
-            fuzz_old_send(&c, &page, 1);
-            continue;
-        }
         kemari_changes_init(&c.changes);
         kemari_changes_add(&c.changes,
-                           page.id | (c.seq == 1 ? KEMARI_PAGE_CLEARED : 0),
+                           page_id | (c.seq == 1 ? KEMARI_PAGE_CLEARED : 0),
                            pair, pair);
         kemari_changes_discard(&c.changes, (KemariRange){ 0, c.seq }, false);
-        c.checks[0].page_id = cpu_to_be64(page.id);
+        c.checks[0].page_id = cpu_to_be64(page_id);
         c.checks[0].crc = cpu_to_be32(crc32(0, c.device, FUZZ_PAGE));
         c.n_checks = c.seq == 3;
         check(kemari_stream_send_checkpoint(&channel, &c, NULL, &err),
@@ -169,14 +155,11 @@ static void write_seeds(const char *directory)
 
     write_stream(directory, COMPRESSED);
     write_stream(directory, PLAIN);
-    write_stream(directory, OLD);
     kemari_stream_send_limit(&channel, 2, &err);
     kemari_stream_send_progress(&channel, (KemariProgress){ 1, 2, 3 }, &err);
     save(directory, PROGRESS);
-    for (unsigned kind = SCRIPT; kind <= OLD_SCRIPT; kind++) {
-        g_byte_array_append(fuzz_sent, (const uint8_t *)script, sizeof(script));
-        save(directory, kind);
-    }
+    g_byte_array_append(fuzz_sent, (const uint8_t *)script, sizeof(script));
+    save(directory, SCRIPT);
 }
 
 static void report(void)
@@ -185,13 +168,11 @@ static void report(void)
 
     fprintf(stderr,
             "accepted: %" PRIu64 " of a peer, %" PRIu64 " compressed, %" PRIu64
-            " of an old peer, %" PRIu64 " reports, %" PRIu64
-            " of ours, %" PRIu64 " in the old format, %" PRIu64
+            " reports, %" PRIu64 " of ours, %" PRIu64
             " with evictions, %" PRIu64 " beyond the pool; %" PRIu64
             " damaged ones refused\n",
-            received[PLAIN], received[COMPRESSED], received[OLD],
-            received[PROGRESS], ours->new_format, ours->old_format,
-            ours->evicting, ours->exceeding, ours->damaged);
+            received[PLAIN], received[COMPRESSED], received[PROGRESS],
+            ours->intact, ours->evicting, ours->exceeding, ours->damaged);
 }
 
 int LLVMFuzzerInitialize(int *argc, char ***argv);

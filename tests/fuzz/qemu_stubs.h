@@ -162,27 +162,6 @@ static inline void pstrcpy(char *buf, int size, const char *text)
     (__builtin_cpu_init(), __builtin_cpu_supports("avx2") ? CPUINFO_AVX2 : 0)
 #endif
 
-/* Encodes a number below 2^14 for xbzrle.c. Returns the length, 1 or 2. */
-static inline int uleb128_encode_small(uint8_t *out, uint32_t n)
-{
-    int len = 0;
-
-    if (n >= 128) {
-        out[len++] = (uint8_t)(128 + n % 128);
-        n /= 128;
-    }
-    out[len++] = (uint8_t)n;
-    return len;
-}
-
-static inline int uleb128_decode_small(const uint8_t *in, uint32_t *n)
-{
-    bool two = in[0] >= 128;
-
-    *n = in[0] % 128u + (two ? in[1] * 128u : 0);
-    return two && in[1] >= 128 ? -1 : 1 + two;
-}
-
 /* iov.c refers to these in functions that are never called. */
 void qemu_hexdump(FILE *to, const char *prefix, const void *data, size_t len);
 bool buffer_is_zero(const void *data, size_t len);

@@ -4,13 +4,10 @@
  * shadow too. Until then, and after a damaged message, it must have those of
  * the previous one.
  *
- * The guest uses 48 pages, and the pool has 16 shadows (see build). In the
- * cache of the old format, 40 of them share two sets with each other, with the
- * device state and with the data of writes.
+ * The guest uses 48 pages, and the pool has 16 shadows (see build).
  */
 #include "qemu/osdep.h"
 
-#include "old_sender.h"
 #include "script.h"
 #include "stream.h"
 
@@ -22,20 +19,20 @@
 #include "migration/kemari/stream/changes.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/delta.h"
-#include "migration/kemari/stream/old-pages.h"
 #include "migration/kemari/stream/records.h"
 #include "migration/kemari/stream/shadows.h"
 #include "migration/kemari/stream/stream.h"
 #include "qemu/bswap.h"
 
 #define PAGES 48
+#define FAR_STRIDE 512  /* from one pair of far pages to the next */
 #define FAR_PAGES 40    /* in the first block */
 #define DEVICE_PAGES 34 /* more than a batch */
 #define MAX_STEPS 32
 
 struct fuzz_script_counts fuzz_script_counts;
 
-static const size_t block_pages[] = { FAR_PAGES / 2 * FUZZ_OLD_SETS,
+static const size_t block_pages[] = { FAR_PAGES / 2 * FAR_STRIDE,
                                       PAGES - FAR_PAGES };
 static uint8_t *guest[2], *standby[2];
 static uint8_t committed[PAGES][FUZZ_PAGE];
@@ -46,7 +43,7 @@ static KemariCheckpoint sender, receiver;
 
 static uint64_t id_of(unsigned i)
 {
-    return i < FAR_PAGES ? i / 2 * FUZZ_OLD_SETS + (i % 2 ? 6 : 3)
+    return i < FAR_PAGES ? i / 2 * FAR_STRIDE + (i % 2 ? 6 : 3)
                          : KEMARI_PAGE(1, i - FAR_PAGES);
 }
 
@@ -124,7 +121,7 @@ static void use_ram(uint8_t **ram)
     }
 }
 
-static void begin(bool old)
+static void begin(void)
 {
     use_ram(guest);
     fuzz_settings.staging = 0; /* The pool gets its minimum. */
@@ -144,11 +141,6 @@ static void begin(bool old)
     kemari_changes_init(&sender.changes);
     kemari_checkpoint_init(&receiver);
     kemari_channel_setup(&channel, KEMARI_ROLE_STANDBY, NULL);
-    if (old) {
-        g_autoptr(GArray) ram = kemari_records_list_ram();
-
-        kemari_old_pages_begin(ram, NULL);
-    }
 }
 
 static void end(void)
@@ -158,7 +150,6 @@ static void end(void)
     kemari_shadows_destroy();
     kemari_stream_end();
     fuzz_reset_sender();
-    fuzz_old_reset();
 }
 
 /* Returns `size` or, more often, a much smaller number. */
@@ -186,21 +177,7 @@ static void scan(uint64_t limit)
     kemari_scan_run();
 }
 
-static void send_old(void)
-{
-    struct fuzz_page pages[PAGES];
-    uint32_t n = 0;
-
-    for (unsigned i = 0; i < PAGES; i++) {
-        if (dirty >> i & 1) {
-            pages[n++] = (struct fuzz_page){ id_of(i), page_of(guest, i) };
-        }
-    }
-    dirty = 0;
-    fuzz_old_send(&sender, pages, n);
-}
-
-static void send_new(uint64_t limit)
+static void send_changes(uint64_t limit)
 {
     Error *err = NULL;
     uint64_t before = shadowed;
@@ -249,11 +226,7 @@ static void send_message(uint32_t flags, const uint8_t *step)
     sender.flags = flags;
     sender.device_len =
         part ? 0 : scale(sizeof(device) - lduw_be_p(step + 2), step[0]);
-    if (kemari_old_pages_are_used()) {
-        send_old();
-    } else {
-        send_new(part ? step[1] : UINT64_MAX);
-    }
+    send_changes(part ? step[1] : UINT64_MAX);
     read_sent(step[0]);
 }
 
@@ -283,8 +256,7 @@ static void commit(void)
               "a shadow differs from its page");
     }
     check_standby("the pages differ");
-    fuzz_script_counts.old_format += kemari_old_pages_are_used();
-    fuzz_script_counts.new_format += !kemari_old_pages_are_used();
+    fuzz_script_counts.intact++;
 }
 
 /* The inline data of the write is the start of the device state. */
@@ -294,13 +266,9 @@ static void transfer_data(const uint8_t *step)
     g_autofree uint8_t *data = g_malloc(len);
     Error *err = NULL;
 
-    if (kemari_old_pages_are_used()) {
-        fuzz_old_send_data(sender.device, len);
-    } else {
-        check(kemari_delta_send(&channel, KEMARI_DELTA_WRITES, sender.device,
-                                len, &err),
-              "sending data failed");
-    }
+    check(kemari_delta_send(&channel, KEMARI_DELTA_WRITES, sender.device, len,
+                            &err),
+          "sending data failed");
     read_sent(step[0]);
     check(kemari_delta_recv(&channel, KEMARI_DELTA_WRITES, data, len, &err),
           "data was refused");
@@ -317,7 +285,7 @@ static void transfer_damaged(const uint8_t *step)
 
     send_message(KEMARI_CKPT_RUNNING, step);
     batch = fuzz_sent->data + FUZZ_HEADER;
-    if (step[1] % 2 && !kemari_old_pages_are_used() &&
+    if (step[1] % 2 &&
         ldl_be_p(fuzz_sent->data + offsetof(KemariWireCheckpoint, n_batches))) {
         batch[at % (8 + ldl_be_p(batch))] ^= 1 << step[1] / 32;
     } else {
@@ -347,9 +315,7 @@ static bool take_step(const uint8_t *step)
         fill(sender.device, sizeof(device), step);
         break;
     case FUZZ_LIVE_ROUND:
-        if (!kemari_old_pages_are_used()) {
-            scan(step[1]);
-        }
+        scan(step[1]);
         break;
     case FUZZ_PART:
         transfer(KEMARI_CKPT_PART, step);
@@ -369,11 +335,11 @@ static bool take_step(const uint8_t *step)
     return true;
 }
 
-void fuzz_script_run(const uint8_t *data, size_t size, bool old)
+void fuzz_script_run(const uint8_t *data, size_t size)
 {
     size_t steps = MIN(size / 4, MAX_STEPS);
 
-    begin(old);
+    begin();
     for (size_t i = 0; i < steps && take_step(data + 4 * i); i++) {
     }
     end();

@@ -21,11 +21,10 @@ enum fuzz_step {
 
 /* The kinds of checkpoint that the scripts have transferred */
 struct fuzz_script_counts {
-    uint64_t new_format, old_format, evicting, exceeding, damaged;
+    uint64_t intact, evicting, exceeding, damaged;
 };
 extern struct fuzz_script_counts fuzz_script_counts;
 
-/* Runs a script. With `old`, the primary is that of Kemari 0.2. */
-void fuzz_script_run(const uint8_t *data, size_t size, bool old);
+void fuzz_script_run(const uint8_t *data, size_t size);
 
 #endif

@@ -23,7 +23,6 @@ system_ss.add(files(
   'stream/delta.c',
   'stream/handshake.c',
   'stream/heartbeat.c',
-  'stream/old-pages.c',
   'stream/parts.c',
   'stream/records.c',
   'stream/shadows.c',

@@ -116,7 +116,7 @@ static bool exchange(KemariFeed *feed)
     }
     feed->version = be32_to_cpu(reply.version);
     /* Such a spare takes the feed, but would refuse the stream in the end. */
-    if (feed->version < KEMARI_WORDS_VERSION) {
+    if (feed->version < KEMARI_OLDEST_VERSION) {
         error_setg(&feed->err, "the spare has an old emulator: install that of "
                    "Kemari 0.3 on its host");
         feed->refused = true;

@@ -55,7 +55,7 @@ typedef struct QEMU_PACKED KemariFeedRequest {
 
 typedef struct KemariFeedReply {
     char refusal[252];          /* empty on success */
-    uint32_t version;           /* KEMARI_VERSION; Kemari 0.2 sends zero */
+    uint32_t version;           /* KEMARI_VERSION; 0 if older than 28 */
 } KemariFeedReply;
 
 typedef struct KemariFeedDigests {

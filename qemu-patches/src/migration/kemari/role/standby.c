@@ -37,7 +37,6 @@
 #include "migration/kemari/stream/checkpoint.h"
 #include "migration/kemari/stream/handshake.h"
 #include "migration/kemari/stream/heartbeat.h"
-#include "migration/kemari/stream/old-pages.h"
 #include "migration/kemari/stream/parts.h"
 #include "migration/kemari/stream/stream.h"
 #include "migration/kemari/stream/sync-channels.h"
@@ -482,16 +481,13 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
 /* Maps the buffers that the stream needs from its start. */
 static bool prepare_stream(Error **errp)
 {
-    g_autoptr(GArray) ram = kemari_records_list_ram();
-
     if (kemari_settings->replicated_disks) {
         kemari_standby.replay = kemari_replay_new(errp);
         if (!kemari_standby.replay) {
             return false;
         }
     }
-    return kemari_handshake_version() >= KEMARI_WORDS_VERSION ||
-           kemari_old_pages_begin(ram, errp);
+    return true;
 }
 
 static void receive_loop(QIOChannel *ioc, Error **errp)

@@ -10,7 +10,6 @@
 #include "migration/kemari/base/word-diff.h"
 #include "batch.h"
 #include "delta.h"
-#include "old-pages.h"
 
 /* The base of the device state, followed by that of the writes */
 #define BASES_BYTES (KEMARI_DELTA_DEVICES_MAX + KEMARI_PAGE_BYTES)
@@ -74,14 +73,9 @@ static bool malformed(Error **errp)
 bool kemari_delta_recv(QIOChannel *ioc, KemariDeltaKind kind, uint8_t *data,
                        size_t len, Error **errp)
 {
-    g_autoptr(KemariBatch) batch = NULL;
+    g_autoptr(KemariBatch) batch = prepare(errp);
     size_t done = 0;
 
-    if (kemari_old_pages_are_used()) {
-        return kemari_old_pages_recv_data(ioc, kind == KEMARI_DELTA_DEVICES,
-                                          data, len, errp);
-    }
-    batch = prepare(errp);
     if (!batch) {
         return false;
     }

@@ -35,12 +35,6 @@ static void wire_block(KemariWireBlock *block, const RAMBlock *rb)
     pstrcpy(block->idstr, sizeof(block->idstr), rb->idstr);
 }
 
-/* Returns the oldest version that the sender of @magic supports. */
-static uint32_t oldest_version(uint32_t magic)
-{
-    return magic == MAGIC_HELLO ? KEMARI_WORDS_VERSION : KEMARI_OLDEST_VERSION;
-}
-
 static KemariWireHello make_hello(uint32_t magic, uint32_t qemu)
 {
     KemariWireHello hello = {
@@ -49,7 +43,7 @@ static KemariWireHello make_hello(uint32_t magic, uint32_t qemu)
         .qemu = cpu_to_be32(qemu),
         .page_size = cpu_to_be32(qemu_target_page_size()),
         .staging = cpu_to_be64(kemari_settings->staging),
-        .oldest_version = cpu_to_be32(oldest_version(magic)),
+        .oldest_version = cpu_to_be32(KEMARI_OLDEST_VERSION),
     };
 
     memcpy(hello.instance, kemari_settings->instance.data, 16);
@@ -108,13 +102,9 @@ static bool check_version(KemariWireHello *hello, Error **errp)
                    " of the protocol, not %d", oldest, version, KEMARI_VERSION);
         return false;
     }
-    if (magic == MAGIC_READY && version < KEMARI_WORDS_VERSION) {
-        error_setg(errp, KEMARI_OLD_STANDBY);
-        return false;
-    }
     if (version == KEMARI_VERSION &&
         (hello->reserved || be32_to_cpu(hello->flags) & ~flags ||
-         oldest != oldest_version(magic))) {
+         oldest != KEMARI_OLDEST_VERSION)) {
         error_setg(errp, "the peer's hello is not valid for version %d",
                    KEMARI_VERSION);
         return false;

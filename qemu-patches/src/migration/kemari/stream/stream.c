@@ -24,7 +24,6 @@
 #include "channel.h"
 #include "checkpoint.h"
 #include "delta.h"
-#include "old-pages.h"
 #include "records.h"
 #include "stream.h"
 #include "wire.h"
@@ -61,10 +60,6 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
         !kemari_stream_check_version(&refusal->header, errp)) {
         return;
     }
-    if (be32_to_cpu(refusal->header.version) < KEMARI_WORDS_VERSION) {
-        error_setg(errp, KEMARI_OLD_STANDBY);
-        return;
-    }
     if (refusal->disk_failed) {
         kemari_set_cause(KEMARI_CAUSE_STANDBY_DISK);
     }
@@ -93,10 +88,7 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
 /* Returns how many bytes of the device state are delta-encoded. */
 static uint32_t device_delta_len(const KemariCheckpoint *c)
 {
-    uint32_t len = MIN(c->device_len, KEMARI_DELTA_DEVICES_MAX);
-
-    return kemari_old_pages_are_used() ? ROUND_DOWN(len, KEMARI_PAGE_BYTES) :
-                                         len;
+    return MIN(c->device_len, KEMARI_DELTA_DEVICES_MAX);
 }
 
 /* Frees each batch at once, so that the next capture can use it. */
@@ -202,9 +194,6 @@ static bool recv_ram(QIOChannel *ioc, KemariCheckpoint *c, uint32_t n,
 {
     g_autoptr(GArray) ram = kemari_records_list_ram();
 
-    if (kemari_old_pages_are_used()) {
-        return kemari_old_pages_recv(ioc, c, n, ram, report_progress, errp);
-    }
     while (n--) {
         uint64_t before = c->changes.n_pages;
 
@@ -322,8 +311,6 @@ bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     KemariWireCheckpoint head;
     KemariWireSeq commit;
     uint32_t n;
-    size_t unit = kemari_old_pages_are_used() ? KEMARI_PAGE_BYTES :
-                                                KEMARI_BATCH_SIZE;
 
     for (;;) {
         if (!kemari_channel_recv(ioc, &head, sizeof(head), errp)) {
@@ -349,8 +336,9 @@ bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     c->device_len = be32_to_cpu(head.device_len);
     c->packets_len = be32_to_cpu(head.packets_len);
     if (!check_flags(c->flags) ||
-        n > (c->flags & KEMARI_CKPT_RESYNC ? 0 :
-                                             kemari_settings->staging / unit) ||
+        n > (c->flags & KEMARI_CKPT_RESYNC ?
+                 0 :
+                 kemari_settings->staging / KEMARI_BATCH_SIZE) ||
         c->device_len > KEMARI_MAX_DEVICE_STATE ||
         c->packets_len > KEMARI_MAX_PACKETS) {
         error_setg(errp, "the header of checkpoint %" PRIu64 " is malformed",
@@ -492,7 +480,6 @@ bool kemari_stream_verify_checkpoint(KemariCheckpoint *c, Error **errp)
 void kemari_stream_end(void)
 {
     kemari_channel_drop_input();
-    kemari_old_pages_end();
     kemari_delta_reset();
     kemari_batch_trim(true);
 }

@@ -32,15 +32,9 @@
  * each change of the stream, or of the state that a device saves only in a
  * checkpoint (migration_in_checkpoint()).  Also raise KEMARI_OLDEST_VERSION,
  * unless the code still supports the old format for an older peer.
- *
- * A standby also accepts version 26, so that a guest can leave Kemari 0.2; see
- * old-pages.h.  A primary sends nothing older than KEMARI_WORDS_VERSION.
  */
 #define KEMARI_VERSION 29
-#define KEMARI_OLDEST_VERSION 26
-
-/* The first version that sends changed words */
-#define KEMARI_WORDS_VERSION 28
+#define KEMARI_OLDEST_VERSION 28
 
 /* The first whose standby takes discards, and checks a page that is a hole */
 #define KEMARI_HOLES_VERSION 29
@@ -48,12 +42,8 @@
 /* The first whose primary decides about a standby with a stalled disk */
 #define KEMARI_STALL_VERSION 29
 
-/* This ends the refusal of an older peer, which that release still accepts. */
-#define KEMARI_UPGRADE_STEP "upgrade it to Kemari 0.2 first"
-
-/* A guest cannot return to a QEMU that lacks KEMARI_WORDS_VERSION. */
-#define KEMARI_OLD_STANDBY \
-    "the standby has an old emulator: install that of Kemari 0.3 on its host"
+/* This ends the refusal of an older peer. */
+#define KEMARI_UPGRADE_STEP "upgrade it to Kemari 0.3 first"
 
 /*
  * As in a migration, the standby may be of a newer QEMU release than the
@@ -143,7 +133,7 @@ typedef struct QEMU_PACKED {
     uint32_t magic;
     uint32_t flags;
     uint64_t seq;
-    uint32_t n_batches;         /* pages before KEMARI_WORDS_VERSION */
+    uint32_t n_batches;
     uint32_t device_len;
     uint32_t packets_len;
 } KemariWireCheckpoint;
