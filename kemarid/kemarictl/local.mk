@@ -4,9 +4,11 @@ bin_PROGRAMS += kemarictl
 kemarictl_SOURCES = \
 	%D%/util/cleanup.c %D%/util/cleanup.h \
 	%D%/util/command.c %D%/util/command.h \
+	%D%/util/effect.c %D%/util/effect.h \
 	%D%/util/error.c %D%/util/error.h \
 	%D%/util/fd.h %D%/util/format.h \
 	%D%/util/free_space.c %D%/util/free_space.h \
+	%D%/util/interrupt.c %D%/util/interrupt.h \
 	%D%/util/json.h \
 	%D%/util/output.c %D%/util/output.h \
 	%D%/util/program.c %D%/util/program.h \
@@ -121,6 +123,7 @@ kemarictl_SOURCES = \
 	%D%/monitor/status.c \
 	%D%/monitor/streams.c \
 	%D%/monitor/summary.c %D%/monitor/summary.h \
+	%D%/guard/plan.c %D%/guard/plan.h \
 	%D%/doctor/bond.c %D%/doctor/bond.h \
 	%D%/doctor/condition.c %D%/doctor/condition.h \
 	%D%/doctor/condition_table.c %D%/doctor/condition_table.h \

@@ -32,6 +32,7 @@
 #include "kemarictl/vm/records.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
+#include "kemarictl/util/interrupt.h"
 
 #define PACEMAKER_TIMEOUT_MS 180000u /* until it begins an action */
 #define REQUEST_TIMEOUT_MS 60000
@@ -239,7 +240,7 @@ static kmr_err take_from_libvirt(struct adoption *adoption)
         puts("Shutting the guest down");
         err = kmr_ctl_local_domain_shut_down(adoption->vm->name);
     }
-    kmr_ctl_operation_hold_signals(true);
+    kmr_ctl_interrupt_hold(true);
     if (!err && method == KMR_CTL_ADOPT_MIGRATE) {
         puts("Copying the memory of the running guest");
         return kmr_ctl_transfer_save_live(transfer, NULL, on_migrated,
@@ -401,7 +402,7 @@ static kmr_err start_over(struct kmr_ctl_operation *op)
 
     transfer->running = false; /* A guest that is off boots only once. */
     err = kmr_ctl_transfer_back_finish(op, transfer);
-    kmr_ctl_operation_hold_signals(false);
+    kmr_ctl_interrupt_hold(false);
     if (err) {
         return err;
     }
@@ -416,7 +417,7 @@ static kmr_err go_on(struct kmr_ctl_operation *op)
     struct adoption *adoption = op->state;
     int err;
 
-    kmr_ctl_operation_hold_signals(true);
+    kmr_ctl_interrupt_hold(true);
     TRY(kmr_ctl_transfer_save_check(&adoption->transfer));
     err = start_in_cluster(adoption);
     op->wants_undo = err;

@@ -26,6 +26,7 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
+#include "kemarictl/util/interrupt.h"
 
 #define STANDBY_TIMEOUT_MS 180000u
 
@@ -361,7 +362,7 @@ static kmr_err stop_guest(struct release *release, struct kmr_ctl_vm *vm)
     /* The transfer is stored only when this node alone has the guest. */
     TRY(kmr_ctl_transfer_pin(transfer, vm->node, KMR_CTL_TRANSFER_RETURNING));
     TRY(wait_until_alone(vm));
-    kmr_ctl_operation_hold_signals(true);
+    kmr_ctl_interrupt_hold(true);
     if (!release->live_xml) {
         puts("Shutting the guest down");
         TRY(kmr_ctl_transfer_store(transfer));

@@ -20,6 +20,7 @@
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
+#include "kemarictl/util/interrupt.h"
 
 #define STOP_TIMEOUT_MS 600000u
 #define CLOSE_TIMEOUT_MS 5000u
@@ -132,7 +133,7 @@ static kmr_err leave_cluster(struct kmr_ctl_operation *op,
     struct kmr_ctl_local_domain domain;
     int err;
 
-    kmr_ctl_operation_hold_signals(true);
+    kmr_ctl_interrupt_hold(true);
     op->unfinished = true;
     /* From now on, kemarid does not begin to restore the saved state. */
     TRY(kmr_ctl_transfer_enter(transfer, first));

@@ -23,6 +23,7 @@
 #include "kemarictl/run/operation.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/records.h"
+#include "kemarictl/util/interrupt.h"
 
 #define IMAGES_DEFAULT "/var/lib/libvirt/images"
 #define CHARDEVS                                                    \
@@ -263,7 +264,7 @@ static kmr_err run(struct kmr_ctl_operation *op)
     }
     recovery->provision.apply = true;
     err = err ? err : kmr_ctl_provision(&recovery->provision);
-    kmr_ctl_operation_hold_signals(true);
+    kmr_ctl_interrupt_hold(true);
     for (unsigned i = 0; !err && i < recovery->images->len; i++) {
         err = kmr_ctl_restore_image_replace(images[i]);
     }

@@ -15,6 +15,7 @@
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/util/timestamp.h"
+#include "kemarictl/util/interrupt.h"
 
 struct promotion {
     struct kmr_ctl_restore copy; /* It has no name if the old disks boot. */
@@ -254,7 +255,7 @@ static kmr_err claim(struct kmr_ctl_site *site,
     /* The other site may have come back during the restore. */
     TRY(require_peer_idle(site));
     TRY(require_peer_unchanged(site, &promotion->peer));
-    kmr_ctl_operation_hold_signals(true);
+    kmr_ctl_interrupt_hold(true);
     /* The clock orders two promotions that could not see each other. */
     site->generation = MAX(MAX(known, site->generation) + 1, time(NULL));
     TRY(kmr_ctl_site_record_save(site, KMR_CTL_SITE_PROMOTING));

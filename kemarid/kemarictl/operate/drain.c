@@ -25,6 +25,7 @@
 #include "kemarictl/vm/move.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/util/interrupt.h"
 
 #define PACEMAKER_TIMEOUT_S 20u
 #define STALL_MS 300000u /* The agent gives up after two minutes. */
@@ -310,11 +311,11 @@ static void keep_moving(void *data)
     bool interrupted;
 
     obey_cancel(data);
-    interrupted = kmr_ctl_operation_is_interrupted();
+    interrupted = kmr_ctl_interrupt_is_pending();
     request_moves(drain, drain->status, node, interrupted);
     if (interrupted) {
         printf("Interrupted: %s stays in service\n", node);
-        kmr_ctl_operation_hold_signals(false);
+        kmr_ctl_interrupt_hold(false);
     }
 }
 
@@ -590,12 +591,12 @@ static kmr_err run(struct kmr_ctl_operation *op)
         return cancel(op);
     }
     /* The moves may take hours, so the checks are repeated. */
-    kmr_ctl_operation_hold_signals(true);
+    kmr_ctl_interrupt_hold(true);
     if (!(err = move_vms(op)) && !(err = check_node(node, &overview)) &&
         !(print_stranded(drain, overview, node) &&
           (err = ask(op, keep_moving))) &&
         !(err = move_vms(op))) {
-        kmr_ctl_operation_hold_signals(false);
+        kmr_ctl_interrupt_hold(false);
         if (!(err = set_standby_mode(node, true))) {
             printf("%s is in standby mode\n", node);
             err = wait_until_empty(op);

@@ -19,6 +19,7 @@
 #include "kemarictl/vm/protection.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/uptime.h"
+#include "kemarictl/util/interrupt.h"
 
 #define CLUSTER_LOCK "standby-mode"
 #define PREVIEW_FILE KMR_CTL_RUN_DIR "/%s.preview"
@@ -46,24 +47,6 @@ static void set_last_words(const struct kmr_ctl_unfinished *record)
             record->command, record->vm, record->finish);
     }
     signal(SIGINT, record ? on_interrupt : SIG_DFL);
-}
-
-bool kmr_ctl_operation_is_interrupted(void)
-{
-    sigset_t pending;
-
-    sigpending(&pending);
-    return sigismember(&pending, SIGINT) || sigismember(&pending, SIGTERM);
-}
-
-void kmr_ctl_operation_hold_signals(bool hold)
-{
-    sigset_t signals;
-
-    sigemptyset(&signals);
-    sigaddset(&signals, SIGINT);
-    sigaddset(&signals, SIGTERM);
-    sigprocmask(hold ? SIG_BLOCK : SIG_UNBLOCK, &signals, NULL);
 }
 
 /* ---- The lock and the view ---- */
@@ -224,7 +207,7 @@ kmr_err kmr_ctl_operation_boot(struct kmr_ctl_operation *op)
     TRY(forget(op));
     op->record.kind = 0;
     set_last_words(NULL);
-    kmr_ctl_operation_hold_signals(false);
+    kmr_ctl_interrupt_hold(false);
     return kmr_ctl_vm_start(&op->vm);
 }
 
@@ -360,7 +343,7 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
     kmr_ctl_operation_unlock(&op);
     if (status == KMR_CTL_SUCCESS && op.await_protection) {
         signal(SIGHUP, SIG_DFL);
-        kmr_ctl_operation_hold_signals(false);
+        kmr_ctl_interrupt_hold(false);
         status = exit_status(CATCH(&error, kmr_ctl_protection_wait(&op.vm)));
     }
     if (status == KMR_CTL_SUCCESS) {
@@ -375,7 +358,7 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
         command->clear(state);
     }
     kmr_ctl_vm_clear(&op.vm);
-    kmr_ctl_operation_hold_signals(false);
+    kmr_ctl_interrupt_hold(false);
     *ret_halt = op.halt || status == KMR_CTL_USAGE;
     return status;
 }

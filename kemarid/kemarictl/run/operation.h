@@ -95,13 +95,4 @@ kmr_err kmr_ctl_operation_watch_guests(struct kmr_ctl_operation *op);
 /* Returns the error that refuses `op` because of `vm.unfinished`. */
 kmr_err kmr_ctl_operation_refuse(const struct kmr_ctl_operation *op);
 
-/*
- * Defers SIGINT and SIGTERM until the end of step 7's unlock, or lets them
- * through again. This is for steps in which the guest is stopped.
- */
-void kmr_ctl_operation_hold_signals(bool hold);
-
-/* Returns true if one of those signals is being deferred. */
-bool kmr_ctl_operation_is_interrupted(void);
-
 #endif

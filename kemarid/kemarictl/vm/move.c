@@ -5,7 +5,6 @@
 #include <errno.h>
 
 #include "common/clock.h"
-#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
@@ -13,6 +12,7 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
+#include "kemarictl/util/interrupt.h"
 
 #define STATUS_DELAY_MS 1000u /* An earlier status may predate the request. */
 #define NO_NODE_MS 10000u
@@ -81,7 +81,7 @@ static kmr_err pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
         g_autofree char *progress = NULL;
         const struct kmr_info_spare_plan *plan;
 
-        if (kmr_ctl_operation_is_interrupted()) {
+        if (kmr_ctl_interrupt_is_pending()) {
             return kmr_ctl_fail(-EINTR, "interrupted");
         }
         if (now_ms >= renewed_ms + KMR_CTL_MOVE_RENEW_MS) {
@@ -132,14 +132,14 @@ kmr_err kmr_ctl_move_replace(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
     g_strlcpy(request.id, qemu->instance, KMR_UUID_MAX);
     g_strlcpy(request.to, to, KMR_NODE_MAX);
     /* After Ctrl-C, the request would stay valid until it expires. */
-    kmr_ctl_operation_hold_signals(true);
+    kmr_ctl_interrupt_hold(true);
     err = pursue(vm, role, &request);
     if (!err) {
-        kmr_ctl_operation_hold_signals(false);
+        kmr_ctl_interrupt_hold(false);
         err = kmr_ctl_protection_wait_replaced(vm, generation);
     }
     request.cancel = true;
     QUIETLY(kmr_ctl_move_request(vm->name, &request));
-    kmr_ctl_operation_hold_signals(false);
+    kmr_ctl_interrupt_hold(false);
     return err;
 }
