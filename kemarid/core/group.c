@@ -332,12 +332,12 @@ bool kmr_group_refuse(struct kmr_group *group, struct kmr_member *member,
     return true;
 }
 
-/* Kemari 0.2 sends the old version for as long as one member needs it. */
+/* Kemari 0.3 sends the old version for as long as one member needs it. */
 const char *kmr_group_refusal(const struct kmr_member *member)
 {
     return member->latest < KMR_WIRE_OLDEST
                ? KMR_TEXT_TOO_OLD
-               : "is refused while another node runs Kemari 0.1";
+               : "is refused while another node runs Kemari 0.2 or older";
 }
 
 /* ---- Heartbeats and datagrams ---- */

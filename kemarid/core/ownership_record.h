@@ -89,7 +89,7 @@ struct kmr_record {
     struct kmr_voter voters[KMR_VOTERS_MAX];
 };
 
-#define KMR_TEXT_TOO_OLD "runs Kemari 0.1; upgrade it to 0.2 first"
+#define KMR_TEXT_TOO_OLD "runs Kemari 0.2 or older; upgrade it to 0.3 first"
 
 /*
  * The conditions that can block a claim. Those from STALE to NODE_OFFLINE must

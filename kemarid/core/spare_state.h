@@ -88,8 +88,6 @@ struct kmr_spare_choice {
 
 /* This is part of each node's status of the VM. */
 struct kmr_spare_status {
-    bool unused; /* Kemari 0.2 may set this. */
-
     /* The spare's node sets these. */
     bool is_local;
     char source[KMR_UUID_MAX]; /* the primary for which it listens, or "" */

@@ -27,8 +27,8 @@ struct kmr_stream_load {
     uint8_t bottleneck; /* enum kmr_bottleneck */
     uint8_t percent;    /* its share of the delay */
     bool compressed;
-    uint8_t period_ms;     /* checkpoint_period_ms */
-    uint32_t shadows_mib;  /* 0 in the emulator of Kemari 0.2 */
+    uint8_t period_ms; /* checkpoint_period_ms */
+    uint32_t shadows_mib;
     bool shadows_exceeded; /* The guest writes more new memory than that. */
 };
 

@@ -113,9 +113,7 @@ static void walk_record(struct walk *walk, struct kmr_record *record)
     walk_inst(walk, &record->standby);
     walk_earlier(walk, record);
     walk_voters(walk, record);
-    if (walk->version >= 20) {
-        walk_u64(walk, &record->lineage);
-    }
+    walk_u64(walk, &record->lineage);
     end_part(walk, part);
 }
 
@@ -184,9 +182,7 @@ static void walk_verify(struct walk *walk, struct kmr_verify_status *verify)
     walk_u64(walk, &verify->mismatch_bytes);
     walk_text(walk, verify->first, sizeof(verify->first));
     walk_bool(walk, &verify->due);
-    if (walk->version >= 20) {
-        walk_u64(walk, &verify->lost_bytes);
-    }
+    walk_u64(walk, &verify->lost_bytes);
     end_part(walk, part);
 }
 
@@ -255,9 +251,7 @@ static void walk_metadata(struct walk *walk, struct kmr_metadata *object)
         walk_u64(walk, &object->replaces[i]);
     }
     KMR_METADATA_FIELDS(WALK_NUMBER, WALK_FLAG)
-    if (walk->version >= 20) {
-        walk_bool(walk, &object->spare);
-    }
+    walk_bool(walk, &object->spare);
     end_part(walk, part);
 }
 
@@ -274,23 +268,12 @@ static void walk_replica(struct walk *walk, struct kmr_replica *object)
     end_part(walk, part);
 }
 
-static void walk_side(struct walk *walk, struct kmr_pair_status *pair)
+static void walk_side(struct walk *walk, struct kmr_side_report *side)
 {
-    if (walk->version >= KMR_WIRE_PROBES) {
-        walk_u8(walk, &pair->side.fault);
-        walk_bool(walk, &pair->side.probes);
-        walk_u64(walk, &pair->side.request);
-        walk_u64(walk, &pair->side.answered);
-        walk_text(walk, pair->run_state, sizeof(pair->run_state));
-    } else if (!walk->out) {
-        /* An older version tells two of the faults in other members. */
-        bool storage = pair->reason_code == KMR_REASON_STORAGE ||
-                       pair->reason_code == KMR_REASON_STANDBY_STORAGE;
-
-        pair->side.fault = storage          ? KMR_SIDE_STORAGE
-                           : pair->abstains ? KMR_SIDE_NO_VOTE
-                                            : KMR_SIDE_NONE;
-    }
+    walk_u8(walk, &side->fault);
+    walk_bool(walk, &side->probes);
+    walk_u64(walk, &side->request);
+    walk_u64(walk, &side->answered);
 }
 
 static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
@@ -340,17 +323,16 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     walk_network(walk, &pair->spare_network);
     walk_text(walk, pair->resource, sizeof(pair->resource));
     walk_bool(walk, &pair->abstains);
-    walk_side(walk, pair);
-    if (walk->version >= KMR_WIRE_PROBES) {
-        walk_u32(walk, &pair->stream.shadows_mib);
-        walk_bool(walk, &pair->stream.shadows_exceeded);
-        walk_u8(walk, &pair->wait.kind);
-        walk_name(walk, pair->wait.node, sizeof(pair->wait.node), true);
-        walk_bool(walk, &pair->cost.measured);
-        walk_u64(walk, &pair->cost.bytes_per_s);
-        walk_u32(walk, &pair->cost.link_mbit);
-        walk_u16(walk, &pair->cost.frozen_permille);
-    }
+    walk_side(walk, &pair->side);
+    walk_text(walk, pair->run_state, sizeof(pair->run_state));
+    walk_u32(walk, &pair->stream.shadows_mib);
+    walk_bool(walk, &pair->stream.shadows_exceeded);
+    walk_u8(walk, &pair->wait.kind);
+    walk_name(walk, pair->wait.node, sizeof(pair->wait.node), true);
+    walk_bool(walk, &pair->cost.measured);
+    walk_u64(walk, &pair->cost.bytes_per_s);
+    walk_u32(walk, &pair->cost.link_mbit);
+    walk_u16(walk, &pair->cost.frozen_permille);
     end_part(walk, part);
 }
 
@@ -411,7 +393,7 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         kmr_wire_node_health(walk, msg->health);
         return;
     }
-    if (msg->type == KMR_MSG_DOCTOR_REQUEST) {
+    if (msg->type == KMR_MSG_DOCTOR_REQUEST || msg->type == KMR_MSG_UNUSED) {
         return;
     }
     if (msg->type == KMR_MSG_DOCTOR_REPLY) {
@@ -423,8 +405,8 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_TASK_MAX);
         return;
     }
-    /* The other types begin with a VM's name. Only EVENT's may be empty. */
-    walk_name(walk, msg->vm, sizeof(msg->vm), msg->type == KMR_MSG_EVENT);
+    /* The other types begin with a VM's name. */
+    walk_name(walk, msg->vm, sizeof(msg->vm), false);
     switch (msg->type) {
     case KMR_MSG_STATUS:
     case KMR_MSG_FENCE:
@@ -433,6 +415,7 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
     case KMR_MSG_DOCTOR_REPLY:
     case KMR_MSG_TASK_REQUEST:
     case KMR_MSG_TASK_REPLY:
+    case KMR_MSG_UNUSED:
     case KMR_MSG_COUNT:
         break;
     case KMR_MSG_PAXOS:
@@ -496,14 +479,6 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
     case KMR_MSG_JOIN:
     case KMR_MSG_DISMISS:
         kmr_wire_spare_order(walk, msg);
-        break;
-    case KMR_MSG_EVENT:
-        walk_text(walk, msg->from, sizeof(msg->from));
-        walk_text(walk, msg->to, sizeof(msg->to));
-        walk_text(walk, msg->reason, sizeof(msg->reason));
-        walk_u64(walk, &msg->time_us);
-        walk_u64(walk, &msg->mono_us);
-        walk_u8(walk, &msg->reason_code);
         break;
     }
 }

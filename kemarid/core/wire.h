@@ -34,10 +34,8 @@
 #include "core/verify.h"
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
-#define KMR_WIRE_OLDEST 19  /* the version of Kemari 0.2 */
-#define KMR_WIRE_PROBES 20  /* the first with the health of the sides */
-#define KMR_WIRE_HISTORY 20 /* the first that needs no EVENT messages */
-#define KMR_WIRE_IMAGES 21  /* the first that reports on changed images */
+#define KMR_WIRE_OLDEST 20 /* the version of Kemari 0.3 */
+#define KMR_WIRE_IMAGES 21 /* the first that reports on changed images */
 #define KMR_WIRE_VERSION 21
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
@@ -62,7 +60,7 @@
     X(DROP, "drop")                                                            \
     X(HANDOVER, "handover")                                                    \
     X(TAKEOVER, "takeover")                                                    \
-    X(EVENT, "event")   /* an entry for `kemarictl events` */                  \
+    X(UNUSED, "unused") /* It keeps the numbers of the rest. */                \
     X(FENCE, "fence")   /* a step of the protocol in nodefence.h */            \
     X(INPUT, "input")   /* frames that arrived for a dead QEMU's guest */      \
     X(HEALTH, "health") /* the hardware health of the sender */                \
@@ -187,11 +185,11 @@ struct kmr_pair_status {
 /* A decoded message. walk_body() in wire.c shows the members of each type. */
 struct kmr_msg {
     enum kmr_msg_type type;
-    uint16_t version;          /* When encoding, 0 means KMR_WIRE_VERSION. */
-    uint16_t latest;           /* the sender's newest version; wire.c sets it */
-    char node[KMR_NODE_MAX];   /* sender */
-    uint64_t boot;             /* the sender's boot ID */
-    char vm[KMR_VM_MAX];       /* "" in an EVENT about the node itself */
+    uint16_t version;        /* When encoding, 0 means KMR_WIRE_VERSION. */
+    uint16_t latest;         /* the sender's newest version; wire.c sets it */
+    char node[KMR_NODE_MAX]; /* sender */
+    uint64_t boot;           /* the sender's boot ID */
+    char vm[KMR_VM_MAX];
     char id[KMR_UUID_MAX];     /* the instance or fencing request concerned */
     char peer[KMR_UUID_MAX];   /* INVITE: the inviting owner */
     char target[KMR_NODE_MAX]; /* the node to invite or to fence */
@@ -211,8 +209,6 @@ struct kmr_msg {
     bool moving;   /* INVITE: for a migration */
     bool spare;    /* INVITE: as a spare */
     bool postcopy; /* INVITE: by post-copy */
-    char from[32], to[32];        /* EVENT: the old and the new state */
-    uint64_t time_us, mono_us;    /* EVENT: wall and monotonic clocks */
     uint8_t reason_code;          /* enum kmr_reason_code */
     uint16_t release;             /* INVITE: the standby's QEMU release */
     bool previous_build;          /* INVITE: see kmr_release_falls_back() */

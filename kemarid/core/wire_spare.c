@@ -5,8 +5,10 @@
 void kmr_wire_spare_status(struct walk *walk, struct kmr_spare_status *spare)
 {
     size_t part = begin_part(walk);
+    bool reserved = false;
 
-    walk_bool(walk, &spare->unused);
+    walk_bool(walk, &reserved);
+    walk->bad |= reserved;
     walk_bool(walk, &spare->is_local);
     walk_uuid(walk, spare->source, true);
     walk_text(walk, spare->address, sizeof(spare->address));

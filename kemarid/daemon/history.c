@@ -125,25 +125,6 @@ void kmr_history_send(struct kmr_daemon *daemon, const char *word,
     }
 }
 
-static void send_to_old_nodes(struct kmr_daemon *daemon,
-                              const struct kmr_transition *entry)
-{
-    struct kmr_msg msg = { .type = KMR_MSG_EVENT,
-                           .time_us = entry->time_us,
-                           .mono_us = entry->mono_us,
-                           .reason_code = entry->reason_code };
-
-    if (daemon->group.joined && !kmr_history_line_is_new_subject(entry->from) &&
-        kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION) <
-            KMR_WIRE_HISTORY) {
-        kmr_text_set(msg.vm, sizeof(msg.vm), entry->vm);
-        kmr_text_set(msg.from, sizeof(msg.from), entry->from);
-        kmr_text_set(msg.to, sizeof(msg.to), entry->to);
-        kmr_text_set(msg.reason, sizeof(msg.reason), entry->reason);
-        kmr_broadcast_message(daemon, &msg);
-    }
-}
-
 static void publish(struct kmr_daemon *daemon, struct kmr_transition *entry)
 {
     g_autoptr(GString) line = g_string_new(NULL);
@@ -152,7 +133,6 @@ static void publish(struct kmr_daemon *daemon, struct kmr_transition *entry)
     remember(daemon, entry);
     kmr_history_line_append(line, entry);
     kmr_history_send(daemon, "event", line->str, line->len);
-    send_to_old_nodes(daemon, entry);
 }
 
 /*
@@ -514,17 +494,6 @@ static void on_work_done(void *owner, void *unused)
 
 /* ---- Messages ---- */
 
-static void on_old_event(struct kmr_daemon *daemon, const struct kmr_msg *msg)
-{
-    struct kmr_transition entry = { .time_us = msg->time_us,
-                                    .mono_us = msg->mono_us,
-                                    .reason_code = msg->reason_code };
-
-    set_text(entry.node, sizeof(entry.node), msg->node);
-    kmr_history_fill(&entry, msg->vm, msg->from, msg->to, "", msg->reason);
-    remember(daemon, &entry);
-}
-
 static int compare_lines(const void *a, const void *b)
 {
     return strcmp(a, b);
@@ -562,9 +531,6 @@ void kmr_history_on_message(struct kmr_daemon *daemon,
 
     if (node->nodeid == daemon->group.nodeid) {
         return;
-    }
-    if (msg->type == KMR_MSG_EVENT && msg->latest < KMR_WIRE_HISTORY) {
-        on_old_event(daemon, msg);
     }
     if (!msg->blob_len || !(body = memchr(msg->blob, '\n', msg->blob_len))) {
         return;

@@ -9,8 +9,8 @@
  * delays nothing else. The nodes compare their files when one joins, and once a
  * minute, and send what another one lacks.
  *
- * The messages are replies to a task that nobody has requested, which 0.2
- * ignores. Each has a word in its first line.
+ * The messages are replies to a task that nobody has requested. Each has a
+ * word in its first line.
  */
 
 #include <glib.h>
@@ -58,7 +58,7 @@ void kmr_history_execute_will(struct kmr_daemon *daemon,
 void kmr_history_send(struct kmr_daemon *daemon, const char *word,
                       const char *body, size_t len);
 
-/* Handles a KMR_MSG_EVENT, or a message with KMR_HISTORY_TASK_ID. */
+/* Handles a message with KMR_HISTORY_TASK_ID. */
 void kmr_history_on_message(struct kmr_daemon *daemon,
                             const struct kmr_member *node,
                             const struct kmr_msg *msg);

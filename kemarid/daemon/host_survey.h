@@ -8,8 +8,7 @@
  * so that the status need not wait for any node. kemarid itself takes only
  * its default timeouts from them, if a host depends on a bond.
  *
- * A survey travels as the reply to a task that nobody has requested. Release
- * 0.2 ignores it, and sends none.
+ * A survey travels as the reply to a task that nobody has requested.
  */
 
 #include <jansson.h>

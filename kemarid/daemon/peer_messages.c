@@ -180,9 +180,8 @@ void kmr_peer_messages_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
             kmr_membership_on_status(daemon, node, &msg);
         } else if (msg.type == KMR_MSG_HEALTH || msg.type == KMR_MSG_MOVING) {
             kmr_host_health_on_message(daemon, node, &msg);
-        } else if (msg.type == KMR_MSG_EVENT ||
-                   (msg.type == KMR_MSG_TASK_REPLY &&
-                    strcmp(msg.id, KMR_HISTORY_TASK_ID) == 0)) {
+        } else if (msg.type == KMR_MSG_TASK_REPLY &&
+                   strcmp(msg.id, KMR_HISTORY_TASK_ID) == 0) {
             kmr_history_on_message(daemon, node, &msg);
             kmr_notify_on_message(daemon, node, &msg);
         } else if (kmr_read_only_watch_is_report(&msg)) {
@@ -192,7 +191,7 @@ void kmr_peer_messages_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
                    msg.type == KMR_MSG_TASK_REQUEST ||
                    msg.type == KMR_MSG_TASK_REPLY) {
             kmr_cluster_task_on_message(daemon, node, &msg);
-        } else {
+        } else if (msg.type != KMR_MSG_UNUSED) {
             route_vm_message(daemon, &msg);
         }
     }

@@ -316,7 +316,7 @@ static struct kmr_info_verify verify_info(GPtrArray *pool, struct kmr_vm *vm)
             continue;
         }
         verified_s = MAX(verified_s, report->verify.verified_s);
-        /* Release 0.2 reports a lost sector as a whole block that differs. */
+        /* A report of lost sectors outranks one of blocks that differ. */
         if (kmr_record_is_current(&view.best->record, node) &&
             (report->verify.lost_bytes != status.lost_bytes
                  ? report->verify.lost_bytes > status.lost_bytes

@@ -283,9 +283,8 @@ def test_broken_disk(cluster, fault):
 
 
 def test_with_a_node_of_the_last_release(cluster):
-    """Its events arrive through its own log, and are shown once."""
     first, second, old = cluster
-    old.install(build.release_stage("0.2.0"))
+    old.install(build.release_stage(build.RELEASE))
     cluster.boot()
     cluster.fail_over("vm0", first, second)
     wait_for("the event on the old node", lambda: "taken over by node2"

@@ -452,16 +452,16 @@ def test_lock_manager_refuses_only_a_new_vm(cluster, workdir):
     assert not unmet()
 
 
-def test_node_of_release_0_1_is_named(cluster, workdir):
-    """node3 has 0.2, and uses the old protocol for the sake of node2."""
+def test_node_of_release_0_2_is_named(cluster, workdir):
+    """node3 has 0.3, and uses the old protocol for the sake of node2."""
     cluster()
     path = Path("/run/stub-status.json")
     status = json.loads(path.read_text())
-    for member, protocol in zip(status["members"][1:], (18, 19)):
+    for member, protocol in zip(status["members"][1:], (19, 20)):
         member.update(refused=True, responsive=False, protocol=protocol)
     path.write_text(json.dumps(status))
     for text in unmet()["kemarid-too-old"], define(workdir):
-        assert re.search("node2 runs Kemari 0.1.*upgrade it to 0.2 first", text)
+        assert re.search("node2 runs Kemari 0.2.*upgrade it to 0.3 first", text)
         assert "node3 runs" not in text
 
 

@@ -87,8 +87,6 @@ static void check_message(const struct kmr_msg *msg, const uint8_t *data,
     CHECK_TEXT(msg->load.room);
     CHECK_TEXT(msg->reason);
     CHECK_TEXT(msg->address);
-    CHECK_TEXT(msg->from);
-    CHECK_TEXT(msg->to);
     check(kmr_text_is_name(msg->node), "sender's name");
     if (msg->type == KMR_MSG_PAXOS) {
         check_record(&msg->paxos.base);
@@ -196,8 +194,6 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type,
     msg->move = (struct kmr_move_request){ .from = "node1", .to = "node3" };
     strcpy(msg->reason, "because");
     strcpy(msg->address, "tcp:10.77.2.12:49300");
-    strcpy(msg->from, "DEGRADED");
-    strcpy(msg->to, "SYNCING");
     msg->blob = xml;
     msg->blob_len = sizeof(xml) - 1;
     msg->paxos.kind = kind;

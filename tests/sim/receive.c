@@ -120,7 +120,7 @@ static void on_status(struct sim *sim, unsigned n, struct kmr_member *member,
     }
 }
 
-/* The refusal is one-sided, since Kemari 0.1 decodes later versions. */
+/* The refusal is one-sided, since Kemari 0.2 decodes later versions. */
 static void refuse(struct sim *sim, unsigned n, struct kmr_member *member)
 {
     struct kmr_msg header = { .latest = KMR_WIRE_OLDEST - 1 };

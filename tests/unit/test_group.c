@@ -145,7 +145,7 @@ static void test_lowest_wire_version_is_used(void **state)
     latest = KMR_WIRE_VERSION;
 }
 
-/* Kemari 0.2 falls back to the old version when a node with 0.1 joins. */
+/* Kemari 0.3 falls back to the old version when a node with 0.2 joins. */
 static void test_refusal_voids_the_status(void **state)
 {
     struct kmr_msg header = { .node = "node2",

@@ -79,8 +79,8 @@ static void test_unseen_guest_is_not_booted_again(void **state)
     scenario_event(1, KMR_EVENT_PROMOTE);
     scenario_run(5000);
     assert_non_null(strstr(scenario_log(),
-                           "node2 waits to boot: a node runs Kemari 0.1; "
-                           "upgrade it to 0.2 first"));
+                           "node2 waits to boot: a node runs Kemari 0.2 or "
+                           "older; upgrade it to 0.3 first"));
     scenario_event(1, KMR_EVENT_FORCE_BOOT);
     scenario_run(SETTLE_MS);
     assert_non_null(strstr(scenario_log(), "node2 force-boot refused: a node"));

@@ -95,10 +95,6 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type)
     msg->verify = (struct kmr_verify_request){ KMR_VERIFY_REPAIR, 50 };
     msg->blob = xml;
     msg->blob_len = sizeof(xml) - 1;
-    strcpy(msg->from, "DEGRADED");
-    strcpy(msg->to, "SYNCING");
-    msg->time_us = 1795240873925488;
-    msg->mono_us = 7;
     msg->step = KMR_FENCE_DONE;
     msg->action = KMR_FENCE_ACTION_OFF;
     msg->target_boot = 0x1122334455667788;
@@ -153,8 +149,8 @@ static bool decodes(const uint8_t *bytes, size_t len)
     return true;
 }
 
-/* Kemari 0.1 sends version 10 while a node joins, and otherwise 18. */
-static void test_release_0_1_is_refused(void **state)
+/* Kemari 0.1 sends the versions 10 and 18, and 0.2 sends 19. */
+static void test_older_releases_are_refused(void **state)
 {
     struct kmr_msg msg, got = { .pairs = decoded_pairs };
     size_t len;
@@ -165,27 +161,24 @@ static void test_release_0_1_is_refused(void **state)
     len = kmr_wire_encode(&msg, buf, sizeof(buf));
     assert_false(kmr_wire_is_too_old(buf, len, &got));
     assert_true(kmr_wire_decode(buf, len, &got));
-    buf[LATEST_AT + 1] = 18;
-    for (uint8_t version = 10; version <= 18; version += 8) {
+    buf[LATEST_AT + 1] = 19;
+    for (uint8_t version = 10; version <= 19; version++) {
         buf[5] = version;
         assert_false(kmr_wire_decode(buf, len, &got));
         assert_true(kmr_wire_is_too_old(buf, len, &got));
         assert_string_equal(got.node, msg.node);
-        assert_int_equal(got.latest, 18);
+        assert_int_equal(got.latest, 19);
         assert_false(kmr_wire_is_too_old(buf, KMR_WIRE_HEADER, &got));
     }
 }
 
-/* Kemari 0.2 answers no request for a probe, but it tells two faults. */
-static void test_health_in_version_19(void **state)
+static void test_health_of_the_sides(void **state)
 {
     struct kmr_msg msg, got = { .pairs = decoded_pairs };
 
     (void)state;
     fill(&msg, KMR_MSG_STATUS);
     pairs[0].side = (struct kmr_side_report){ KMR_SIDE_DISK, true, 5, 6 };
-    pairs[0].reason_code = KMR_REASON_STORAGE;
-    pairs[1].abstains = true;
     pairs[1].wait = (struct kmr_wait){ KMR_WAIT_FENCING, "node3" };
     assert_true(
         kmr_wire_decode(buf, kmr_wire_encode(&msg, buf, sizeof(buf)), &got));
@@ -194,13 +187,6 @@ static void test_health_in_version_19(void **state)
     assert_int_equal(got.pairs[0].side.answered, 6);
     assert_int_equal(got.pairs[1].wait.kind, KMR_WAIT_FENCING);
     assert_string_equal(got.pairs[1].wait.node, "node3");
-    msg.version = 19;
-    assert_true(
-        kmr_wire_decode(buf, kmr_wire_encode(&msg, buf, sizeof(buf)), &got));
-    assert_false(got.pairs[0].side.probes);
-    assert_int_equal(got.pairs[0].side.fault, KMR_SIDE_STORAGE);
-    assert_int_equal(got.pairs[1].side.fault, KMR_SIDE_NO_VOTE);
-    assert_int_equal(got.pairs[1].wait.kind, KMR_WAIT_NONE);
 }
 
 static void test_round_trip(void **state)
@@ -481,9 +467,9 @@ static void test_reused_buffer(void **state)
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_health_in_version_19),
+        cmocka_unit_test(test_health_of_the_sides),
         cmocka_unit_test(test_round_trip),
-        cmocka_unit_test(test_release_0_1_is_refused),
+        cmocka_unit_test(test_older_releases_are_refused),
         cmocka_unit_test(test_paxos),
         cmocka_unit_test(test_lengths),
         cmocka_unit_test(test_corrupted_byte),

@@ -98,7 +98,7 @@ void kmr_ctl_needs_hosts_notifications(struct kmr_ctl_facts *facts)
     }
 }
 
-/* A node with Kemari 0.2 is refused only because of such a node. */
+/* A node with Kemari 0.3 is refused only because of such a node. */
 void kmr_ctl_needs_hosts_known_protocol(struct kmr_ctl_facts *facts)
 {
     KMR_INFO_EACH(member, facts->status->members) {

@@ -320,7 +320,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .command = "systemctl enable --now kemarid",
         .at = "{node}",
     },
-    /* No node runs Kemari 0.1. */
+    /* No node runs Kemari 0.2 or older. */
     {
         .id = "kemarid-too-old",
         .topic = "nodes",
@@ -329,9 +329,9 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .explains = KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD |
                     KMR_CTL_PLIGHT_NO_STANDBY,
         .check = kmr_ctl_needs_hosts_known_protocol,
-        .cause = "{name} runs Kemari 0.1, so its messages are refused, and no "
-                 "VM boots",
-        .action = "upgrade it to 0.2 first",
+        .cause = "{name} runs Kemari 0.2 or older, so its messages are "
+                 "refused, and no VM boots",
+        .action = "upgrade it to 0.3 first",
     },
     /* Corosync has a key file, unless `tls` is not `auto`. */
     {

@@ -81,7 +81,7 @@ def copy_files(source):
     assert_kemarictl(source, define, 1, "cd.iso differs between")
 
 
-@pytest.mark.parametrize("release", ["0.2.0", build.RELEASE])
+@pytest.mark.parametrize("release", [build.RELEASE])
 def test_upgrade_from_release(release, new_stage, vm):
     def fail_over(fault):
         primary, standby = pair.sides()
@@ -96,11 +96,6 @@ def test_upgrade_from_release(release, new_stage, vm):
         assert node not in pair.sides()
         assert_kemarictl(second, f"drain {node} --cancel", 0)
         vm.assert_recovers()
-
-    def assert_old_emulator_is_refused():
-        if release == "0.2.0":  # A later one can be a new emulator's standby.
-            assert_kemarictl(second, "upgrade vm0", 1,
-                             f"kemari-qemu-10.0 of Kemari 0.3 on {first}")
 
     first, second, third = vm.primary, vm.standby, vm.third
     upgrade(second, release, new_stage)
@@ -122,9 +117,7 @@ def test_upgrade_from_release(release, new_stage, vm):
 
     before = qemus()
     emulators.install(build.emulator(), nodes=[second, third])
-    assert_old_emulator_is_refused()
     upgrade(first, release, new_stage)
-    assert_old_emulator_is_refused()
     assert qemus() == before
 
     emulators.install(build.emulator(), nodes=[first])
@@ -141,7 +134,7 @@ def test_upgrade_from_release(release, new_stage, vm):
     assert pair.transitions(since_us, "INVITING", reason="to the spare")
 
 
-@pytest.mark.parametrize("release", ["0.2.0"])
+@pytest.mark.parametrize("release", [build.RELEASE])
 def test_failover_into_the_new_emulator(release, new_stage, vm):
     """Two failures move the guest before its first host is upgraded."""
     old = vm.primary
@@ -156,53 +149,27 @@ def test_failover_into_the_new_emulator(release, new_stage, vm):
     assert old not in (primary, standby)
     vm.assert_recovers(on=primary)
 
+    since_us = now_us()
     pacemaker.ban("vm0-clone", standby)
-    pair.wait_for_output(primary, "kemarictl status",
-                         f"install the emulator of Kemari 0.3 on {old}")
-    emulators.install(build.emulator(), nodes=[old])
+    pair.wait_protected_again(since_us)
     vm.assert_recovers(on=primary)
     assert tuple(pair.sides()) == (primary, old)
     pacemaker.clear("vm0-clone")
 
 
 @pytest.mark.parametrize("release", ["0.2.0"])
-def test_unmet_preconditions_end_no_guest(release, new_stage, vm):
-    """0.2 accepts these properties, for which 0.3 refuses a new VM."""
-    pair.shell("node1", "pcs property set no-quorum-policy=stop "
-               "stonith-enabled=false")
-    before = qemus()
-    for node in vm.third, vm.standby, vm.primary:
-        install(node, release, new_stage)
-        pair.on(node, "crm_resource", "--refresh", "--node", node)
-        pacemaker.settle()
-        faults.systemctl(node, "restart", "kemarid")
-        pair.wait_protected()
-    assert qemus() == before and not pair.failed_actions()
-
-    since_us, standby = now_us(), vm.standby
-    faults.signal_qemu(vm.primary)
-    pair.wait_protected_again(since_us)
-    vm.assert_recovers(on=standby)
-    for setting in "no-quorum-policy=freeze", "stonith-enabled=true":
-        command = f"pcs property set {setting}"
-        assert_kemarictl(standby, "status", 1, command)
-        pair.shell(standby, command)
-    pair.wait_for_output(standby, "kemarictl status", "OK: 1 of 1")
-
-
-@pytest.mark.parametrize("release", ["0.1.0"])
 def test_older_release_is_refused(release, new_stage, vm):
-    """Two nodes skip 0.2. Installing it on the last one is the way out."""
+    """Two nodes skip 0.3. Installing it on the last one is the way out."""
     def assert_undisturbed():
         pacemaker.settle()
         vm.client.wait_for_answers()
         assert [(node, pair.qemu_pid(node)) for node, _ in before] == before
         assert not pair.failed_actions()
 
-    next_stage = build.release_stage("0.2.0")
+    next_stage = build.release_stage("0.3.0")
     before = qemus()
-    advice = "upgrade it to 0.2 first"
-    refusal = f"{vm.standby} runs Kemari 0.1"
+    advice = "upgrade it to 0.3 first"
+    refusal = f"{vm.standby} runs Kemari 0.2 or older"
     for node in vm.primary, vm.third:
         install(node, release, new_stage)
         faults.systemctl(node, "restart", "kemarid")
@@ -217,5 +184,5 @@ def test_older_release_is_refused(release, new_stage, vm):
     faults.systemctl(vm.standby, "restart", "kemarid")
     for node in base.nodes():
         assert_kemarictl(node, "protect vm0", 0)
-    assert "Kemari 0.1" not in assert_kemarictl(vm.primary, "health", 0)
+    assert "Kemari 0.2" not in assert_kemarictl(vm.primary, "health", 0)
     assert_undisturbed()
