@@ -72,7 +72,7 @@ static int add_override(struct kmr_config *config, const char *name,
     g_autofree char *vm = kmr_vm_id(name);
 
     if (!kmr_vm_id_is_domain_name(name)) {
-        snprintf(ret_error, size, "'%s' is not a valid name of a VM", name);
+        snprintf(ret_error, size, "the section has no valid name of a VM");
     } else if (!kmr_setting_is_per_vm(setting)) {
         snprintf(ret_error, size,
                  "'%s' cannot be set for one VM; move it to [%s]", setting->key,
@@ -94,6 +94,37 @@ static int add_override(struct kmr_config *config, const char *name,
 }
 
 /*
+ * The file may be private, and those who may not read it see the messages. Any
+ * unknown word could be part of a password, as in a command that is continued
+ * on a second line. So each message has only words from the table of settings.
+ */
+static void describe_unknown(const char *section, const char *key,
+                             char *ret_error, size_t size)
+{
+    const char *known_section = NULL, *known_key = NULL;
+
+    for (const struct kmr_setting *row = kmr_setting_table; row->key; row++) {
+        if (g_strcmp0(row->section, section) == 0) {
+            known_section = row->section;
+        }
+        if (strcmp(row->key, key) == 0) {
+            known_key = row->key;
+        }
+    }
+    if (!known_section) {
+        snprintf(ret_error, size,
+                 "the key is in no known section; see kemari.conf(5)");
+    } else if (!known_key) {
+        snprintf(ret_error, size, "unknown key in [%s]; see kemari.conf(5)",
+                 known_section);
+    } else {
+        snprintf(ret_error, size,
+                 "unknown key '%s' in [%s]; see kemari.conf(5)", known_key,
+                 known_section);
+    }
+}
+
+/*
  * Applies one line of `section`, which is "NAME" or "NAME VM". Returns 0, or
  * -errno and a message in `ret_error`.
  */
@@ -107,15 +138,14 @@ static int apply(struct kmr_config *config, const char *section,
     const struct kmr_vm_config node_values = config->vm;
 
     if (!setting) {
-        snprintf(ret_error, size,
-                 "unknown key '%s' in [%s]; see kemari.conf(5)", key, section);
+        describe_unknown(words[0], key, ret_error, size);
         return -ENOENT;
     }
     if (kmr_setting_parse(setting, value, config) != 0) {
         g_autofree char *valid = kmr_setting_describe(setting);
 
         snprintf(ret_error, size, "bad value for '%s' in [%s]: expected %s%s",
-                 key, section, valid,
+                 setting->key, setting->section, valid,
                  strpbrk(value, "\"'#;") ? ", without quotes or a comment"
                                          : "");
         return -EINVAL;

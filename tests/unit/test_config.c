@@ -244,12 +244,13 @@ static void unknown(void **state)
 {
     (void)state;
     assert_rejected("[timeouts]\ntakeover = 100\n",
-                    ":2: unknown key 'takeover'");
+                    ":2: unknown key in [timeouts]");
     assert_rejected("[log]\ntakeover_delay_ms = 100\n",
                     "'takeover_delay_ms' in [log]");
-    assert_rejected("takeover_delay_ms = 100\n", ":1: unknown key");
+    assert_rejected("takeover_delay_ms = 100\n",
+                    ":1: the key is in no known section");
     assert_rejected("[limit]\n\nsync_stall_ms = 20000\n",
-                    ":3: unknown key 'sync_stall_ms'");
+                    ":3: the key is in no known section");
     assert_rejected("[timeouts]\nsync_stall_ms 20000\n",
                     ":2: expected '[section]'");
     assert_int_equal(kmr_config_read("/nonexistent", &config, error,
@@ -283,9 +284,30 @@ static void health(void **state)
                     "expected 1000 to 604800000 (milliseconds)");
     assert_rejected("[health]\ndegrade_percent = 0\n",
                     "[health]: expected 1 to 100");
-    assert_rejected("[health]\ndimms = 1 / 24h\n", ":2: unknown key 'dimms'");
+    assert_rejected("[health]\ndimms = 1 / 24h\n",
+                    ":2: unknown key in [health]");
     assert_rejected("[timeouts]\ndimm_errors = 1 / 24h\n",
                     ":2: unknown key 'dimm_errors'");
+}
+
+/* Users who may not read the file get these messages from doctor. */
+static void messages_quote_no_input(void **state)
+{
+    static const char *const texts[] = {
+        "[cluster]\nnotify_command = curl \\\n -u ops:s3cret host?room=ops\n",
+        "[cluster]\ns3cret==\n",
+        "[ -n s3cret ]\ntls = no\n",
+        "[s3cret]\ntls = no\n",
+        "[node s3cret]\ntls = no\n",
+        "[overload s3cret/]\npolicy = wait\n",
+        "[overload s3cret]\npolicy = s3cret\n",
+    };
+
+    (void)state;
+    for (size_t i = 0; i < G_N_ELEMENTS(texts); i++) {
+        assert_int_equal(read_text(texts[i]), -EBADMSG);
+        assert_null(strstr(error, "s3cret"));
+    }
 }
 
 /* The end of a long comment must not become a setting. */
@@ -435,7 +457,7 @@ static void bad_overrides(void **state)
 
     (void)state;
     assert_rejected("[overload db]\nstaging_mib = 1\n", ":2: bad value");
-    assert_rejected("[overload a/b]\npolicy = wait\n", "'a/b' is not a valid");
+    assert_rejected("[overload a/b]\npolicy = wait\n", "has no valid name");
     assert_int_equal(read_text("[overload Windows 10]\npolicy = wait\n"), 0);
     assert_string_equal(config.overrides[0].vm, "Windows_10.b31d8319");
     assert_rejected("[replication db]\ntls = no\n", "move it to [replication]");
@@ -482,6 +504,7 @@ int main(void)
         cmocka_unit_test(overload),
         cmocka_unit_test(recovery_actions),
         cmocka_unit_test(health),
+        cmocka_unit_test(messages_quote_no_input),
         cmocka_unit_test(long_line),
         cmocka_unit_test(texts_as_people_type_them),
         cmocka_unit_test(guest_size),
