@@ -333,13 +333,26 @@ static void test_guest_that_runs_on_has_not_shut_down(void **state)
            "2026-02-03 12:00:20 vm0: released to plain libvirt on node1\n");
 }
 
-static void test_guest_of_a_fenced_host_is_not_held(void **state)
+static void test_guest_is_not_held_after_a_blackout(void **state)
 {
+#define BOOTS_ALONE(node)                            \
+    BOOT "20 " node " host -> failed (lost power)\n" \
+         "70 " node " host -> booted (booted)\n"
+#define FENCED "73 node2 host -> fenced/node1 (was fenced)\n"
     (void)state;
-    expect_lines(BOOT "20 node2 host -> failed (lost power or crashed)\n"
-                      "21 node2 host -> booted (booted)\n"
-                      "23 node2 host -> fenced/node1 (was fenced)\n",
-                 true, "2026-02-03 12:00:20 vm0: is down (node1 was fenced)\n");
+    expect_lines(BOOTS_ALONE("node2"), true,
+                 "2026-02-03 12:00:20 vm0: is down, unless it has survived on "
+                 "node1, which has not reported since (node2 lost power)\n");
+    expect_lines(BOOTS_ALONE("node1"), true,
+                 "2026-02-03 12:00:20 vm0: is down, unless it has survived on "
+                 "node2, which has not reported since (node1 lost power)\n");
+    expect_lines(BOOTS_ALONE("node2") FENCED, true,
+                 "2026-02-03 12:00:20 vm0: is down (node2 lost power)\n");
+    /* This owner has kept the guest, until it was fenced. */
+    expect_lines(
+        BOOTS_ALONE(
+            "node2") "71 node1 PROTECTED -> HOLDING/node2 (silent)\n" FENCED,
+        true, "2026-02-03 12:00:20 vm0: is down (node1 was fenced)\n");
 }
 
 static void test_events_name_the_other_node(void **state)
@@ -536,7 +549,7 @@ int main(void)
         cmocka_unit_test(test_standby_lost_without_the_owners_report),
         cmocka_unit_test(test_handover_and_shutdown),
         cmocka_unit_test(test_guest_that_runs_on_has_not_shut_down),
-        cmocka_unit_test(test_guest_of_a_fenced_host_is_not_held),
+        cmocka_unit_test(test_guest_is_not_held_after_a_blackout),
         cmocka_unit_test(test_non_promotable_boot_expects_no_standby),
         cmocka_unit_test(test_events_name_the_other_node),
         cmocka_unit_test(test_replaced_owner_adds_its_view),

@@ -246,6 +246,9 @@ static void on_vm_event(struct guest *guest,
                         const struct kmr_history_event *event)
 {
     refine_start(guest, event);
+    if (guest->period && IS(guest->period->unheard, event->node)) {
+        guest->period->unheard = NULL;
+    }
     if (IS(event->from, "state") || IS(event->from, "ADOPTING")) {
         /* The node was only out of touch, and its guest has run all along. */
         if (guest->presumed && IS(guest->owner, event->node) &&
@@ -285,7 +288,8 @@ static void on_node_event(struct guest *guest,
     if (IS(event->to, "fenced") && is_owner && is_silent(guest) &&
         !guest->owner_died) {
         lose_owner(guest, event);
-        if (is_in(guest, KMR_PERIOD_DOWN)) {
+        /* The fencing then ends the outage, and has not caused it. */
+        if (is_in(guest, KMR_PERIOD_DOWN) && !guest->period->unheard) {
             guest->period->cause = event;
         }
     }
@@ -294,6 +298,9 @@ static void on_node_event(struct guest *guest,
                  : !IS(event->to, "failed") && !IS(event->to, "booted")) {
         return;
     }
+    const char *other = is_owner ? guest->standby : guest->owner;
+    bool was_noticed = !runs(guest) || observed;
+
     if (!is_owner) {
         lose_standby(guest, event);
     } else {
@@ -302,6 +309,10 @@ static void on_node_event(struct guest *guest,
         if (IS(event->to, "failed")) {
             guest->period->cause = event;
         }
+    }
+    /* A side that had outlived this host would have reported its loss. */
+    if (!was_noticed && is_in(guest, KMR_PERIOD_HELD)) {
+        guest->period->unheard = other;
     }
 }
 

@@ -41,6 +41,7 @@ struct kmr_incident {
     const char *vm, *node, *reason;
     const char *new_primary, *standby; /* the nodes afterwards */
     const char *outcome;               /* a color, a decision, or the like */
+    const char *unheard;               /* OUTAGE: see struct kmr_period */
     const char *symptom;               /* FAILOVER: what the standby noticed */
     const char *takeover_failure; /* why the new primary has ended, or NULL */
     const char *failure;          /* why the boot or a new standby failed */
