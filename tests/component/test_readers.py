@@ -112,6 +112,10 @@ def test_outsider_gets_no_answer(kemarid):
         **OUTSIDER)
 
 
+def test_member_is_not_told_to_join(kemarid):
+    assert "may only look" in answer("handover", "vm0", **MEMBER)[2]
+
+
 def test_member_can_watch(kemarid):
     with subprocess.Popen([KEMARICTL, "watch"], stdout=subprocess.PIPE,
                           **MEMBER) as watch:
@@ -129,7 +133,10 @@ def test_each_other_command_is_refused(kemarid):
         assert send_command(*words) == (1, f"kemarictl: {REFUSAL}\n"), words
         # Its own kemarictl runs it with no more rights than an outsider's.
         if command in public:
-            assert answer(*words, **MEMBER) == answer(*words, **OUTSIDER)
+            status, out, error = answer(*words, **OUTSIDER)
+            error = error.replace("to only look, join the group kemari-readers",
+                                  "the group kemari-readers may only look")
+            assert answer(*words, **MEMBER) == (status, out, error)
 
 
 def test_each_option_either_reads_or_is_refused(kemarid):

@@ -309,8 +309,9 @@ char *kmr_ctl_command_line(const struct kmr_ctl_args *args)
             g_canonicalize_filename(args->operands[i], NULL);
         bool is_path = g_str_has_prefix(words[i], "FILE") ||
                        g_str_has_prefix(words[i], "DIRECTORY");
+        bool is_stdin = g_str_equal(args->operands[i], "-");
 
-        append_word(line, is_path ? path : args->operands[i]);
+        append_word(line, is_path && !is_stdin ? path : args->operands[i]);
     }
     for (const char *const *option = args->options; *option; option++) {
         if (strcmp(*option, dry_run.name) != 0 &&

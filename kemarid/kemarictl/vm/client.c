@@ -12,6 +12,7 @@
 #include "common/readers.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/output.h"
+#include "kemarictl/util/reading.h"
 
 /* Prints `text` with a final newline, unless it is NULL or empty. */
 static void print_lines(FILE *file, const char *text)
@@ -125,6 +126,10 @@ const char *kmr_ctl_client_strerror(int err)
         return "kemarid did not answer in time";
     case -EACCES:
     case -EPERM:
+        if (kmr_ctl_reading_is_member()) {
+            return "permission denied: changes need root; the group " KMR_READERS_GROUP
+                   " may only look";
+        }
         return "permission denied: changes need root; to only look, join the "
                "group " KMR_READERS_GROUP;
     case -EPROTO:
