@@ -11,6 +11,7 @@ import signal
 import subprocess
 import time
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
@@ -280,6 +281,16 @@ def test_broken_disk(cluster, fault):
             assert "20" not in second.run("ls", "/var/lib/kemari/history")
     wait_for("the late save", lambda: b"\tvm1\t" in stored(second), TIMEOUT)
     wait_equal((first, second), 2)
+
+
+def test_xml_is_well_formed_for_any_text(cluster):
+    first = cluster[0]
+    cluster.boot(first)
+    first.record("vm0", "command", "failed", "a\uffff\ufffe]]>b", "backup")
+    for words in ["events"], ["events", "--incidents"], ["overview"]:
+        root = ElementTree.fromstring(
+            first.run("kemarictl", *words, "--output-as=xml"))
+        assert "a]]>b" in "".join(root.itertext()), words
 
 
 def test_with_a_node_of_the_last_release(cluster):

@@ -4,7 +4,6 @@
  * or as each VM's availability.
  */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -52,80 +51,60 @@ static uint64_t parse_since(const char *text)
     return age_us < now_us ? now_us - age_us : 1;
 }
 
-static void print_line(const struct kmr_history_event *event, const char *when)
+/* An event without a VM is about a host, or else about its node's health. */
+static const char *subject_of(const struct kmr_history_event *event)
 {
-    bool is_new = kmr_history_line_is_new_subject(event->from);
-
-    /* Any other event without a VM is about the node's health. */
-    printf("%s %s %s: %s -> %s (%s)\n", when, event->node,
-           *event->vm                 ? event->vm
-           : is_new && *event->object ? event->object
-           : is_new                   ? event->node
-                                      : "health",
-           event->from, event->to, event->reason);
-}
-
-/* The history has no control characters, and is valid UTF-8. */
-static void append_member(GString *json, const char *name, const char *text)
-{
-    g_string_append(json, name);
-    g_string_append(json, ":\"");
-    for (const char *special; (special = strpbrk(text, "\"\\"));
-         text = special + 1) {
-        g_string_append_len(json, text, special - text);
-        g_string_append_printf(json, "\\%c", *special);
+    if (*event->vm) {
+        return event->vm;
     }
-    g_string_append_c(g_string_append(json, text), '"');
+    if (!kmr_history_line_is_new_subject(event->from)) {
+        return "health";
+    }
+    return *event->object ? event->object : event->node;
 }
 
-/* Building a thousand objects would double the command's time. */
-static void append_event(GString *json, const struct kmr_history_event *event,
-                         const char *when)
+static void print_event(const struct kmr_history_event *event, unsigned index,
+                        enum kmr_ctl_format format)
 {
-    append_member(json, json->len > 1 ? ",{\"time\"" : "{\"time\"", when);
-    g_string_append_printf(json, ",\"mono_us\":%" PRId64,
-                           (int64_t)event->mono_us);
-    append_member(json, ",\"node\"", event->node);
-    append_member(json, ",\"vm\"", event->vm);
-    append_member(json, ",\"from\"", event->from);
-    append_member(json, ",\"to\"", event->to);
-    append_member(json, ",\"reason\"", event->reason);
-    append_member(json, ",\"reason_code\"",
-                  kmr_reason_code_text(event->reason_code));
-    g_string_append_c(json, '}');
+    char when[64];
+
+    kmr_eventlog_format_time(event->time_us, when, sizeof(when));
+    if (format == KMR_CTL_TEXT) {
+        printf("%s %s %s: %s -> %s (%s)\n", when, event->node,
+               subject_of(event), event->from, event->to, event->reason);
+        return;
+    }
+
+    const struct kmr_ctl_output_field fields[] = {
+        { "time", .text = when },
+        { "mono_us", .number = (int64_t)event->mono_us },
+        { "node", .text = event->node },
+        { "vm", .text = event->vm },
+        { "from", .text = event->from },
+        { "to", .text = event->to },
+        { "reason", .text = event->reason },
+        { "reason_code", .text = kmr_reason_code_text(event->reason_code) },
+        {},
+    };
+
+    kmr_ctl_output_item(format, index, fields);
 }
 
 static kmr_err show_events(struct kmr_ctl_history *history, const char *vm,
                            uint64_t since_us, enum kmr_ctl_format format)
 {
     /* To a program, an event without a VM is about a node's health. */
-    int err =
-        kmr_ctl_history_load(history, vm, format == KMR_CTL_TEXT ? "ld" : "ldo",
-                             since_us, since_us ? 0 : EVENTS_MAX);
-    g_autoptr(GString) json = g_string_new("[");
-    json_auto_t *list = NULL;
+    const char *classes = format == KMR_CTL_TEXT ? "ld" : "ldo";
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_history_load(history, vm, classes, since_us,
+                             since_us ? 0 : EVENTS_MAX));
     for (unsigned i = 0; i < history->events->len; i++) {
-        const struct kmr_history_event *event =
-            &g_array_index(history->events, struct kmr_history_event, i);
-        char when[64];
-
-        kmr_eventlog_format_time(event->time_us, when, sizeof(when));
-        if (format == KMR_CTL_TEXT) {
-            print_line(event, when);
-        } else {
-            append_event(json, event, when);
-        }
+        print_event(&g_array_index(history->events, struct kmr_history_event,
+                                   i),
+                    i, format);
     }
-    g_string_append_c(json, ']');
-    if (format == KMR_CTL_JSON) {
-        kmr_ctl_output_print_json(json->str);
-    } else if (format == KMR_CTL_XML) {
-        list = json_loads(json->str, 0, NULL);
-        kmr_ctl_output_print(list, format);
+    if (format != KMR_CTL_TEXT) {
+        kmr_ctl_output_end_items(format, history->events->len);
     }
     return 0;
 }

@@ -2,76 +2,191 @@
 /* Prints a JSON value as text, JSON or XML. See output.h. */
 #include "kemarictl/util/output.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <glib.h>
 
-/* Escapes markup, and drops the control characters that XML forbids. */
-static void print_xml_text(const char *s)
+#define XML_DECLARATION "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"
+#define ITEM_BYTES 512 /* Most items need no second allocation. */
+#define NAME_START G_CSET_A_2_Z G_CSET_a_2_z "_"
+
+/* ---- XML ---- */
+
+/* See the production Char of XML 1.0. A parser would read CR as LF. */
+static bool is_xml_char(gunichar c)
 {
-    for (; *s; s++) {
-        switch (*s) {
-        case '<':
-            fputs("&lt;", stdout);
-            break;
-        case '>':
-            fputs("&gt;", stdout);
-            break;
-        case '&':
-            fputs("&amp;", stdout);
-            break;
-        default:
-            if ((unsigned char)*s >= ' ' || *s == '\n' || *s == '\t') {
-                putchar(*s);
-            }
+    return (c >= ' ' || c == '\n' || c == '\t') && c != 0xfffe && c != 0xffff;
+}
+
+static void append_xml_text(GString *xml, const char *text, bool is_attribute)
+{
+    g_autofree char *valid = g_utf8_make_valid(text, -1);
+
+    for (const char *at = valid; *at; at = g_utf8_next_char(at)) {
+        gunichar c = (guchar)*at < 0x80 ? (guchar)*at : g_utf8_get_char(at);
+
+        if (c == '<') {
+            g_string_append(xml, "&lt;");
+        } else if (c == '>') {
+            g_string_append(xml, "&gt;");
+        } else if (c == '&') {
+            g_string_append(xml, "&amp;");
+        } else if (c == '"' && is_attribute) {
+            g_string_append(xml, "&quot;");
+        } else if (is_xml_char(c)) {
+            g_string_append_len(xml, at, g_utf8_next_char(at) - at);
         }
     }
 }
 
-static void print_xml_element(const char *name, json_t *value, int depth)
+static bool is_xml_name(const char *key)
 {
-    const char *key;
+    return strspn(key, NAME_START) > 0 &&
+           strspn(key, NAME_START G_CSET_DIGITS ".-") == strlen(key);
+}
+
+static void append_xml_element(GString *xml, const char *key, json_t *value,
+                               int depth)
+{
+    const char *name = is_xml_name(key) ? key : "item", *member;
     json_t *item;
     size_t i;
 
-    printf("%*s<%s>", depth * 2, "", name);
+    g_string_append_printf(xml, "%*s<%s", depth * 2, "", name);
+    if (name != key) {
+        g_string_append(xml, " name=\"");
+        append_xml_text(xml, key, true);
+        g_string_append_c(xml, '"');
+    }
+    g_string_append_c(xml, '>');
     switch (json_typeof(value)) {
     case JSON_OBJECT:
-        putchar('\n');
-        json_object_foreach(value, key, item) {
-            print_xml_element(key, item, depth + 1);
-        }
-        printf("%*s", depth * 2, "");
-        break;
     case JSON_ARRAY:
-        putchar('\n');
-        json_array_foreach(value, i, item) {
-            print_xml_element("item", item, depth + 1);
+        g_string_append_c(xml, '\n');
+        json_object_foreach(value, member, item) {
+            append_xml_element(xml, member, item, depth + 1);
         }
-        printf("%*s", depth * 2, "");
+        json_array_foreach(value, i, item) {
+            append_xml_element(xml, "item", item, depth + 1);
+        }
+        g_string_append_printf(xml, "%*s", depth * 2, "");
         break;
     case JSON_STRING:
-        print_xml_text(json_string_value(value));
+        append_xml_text(xml, json_string_value(value), false);
         break;
     case JSON_INTEGER:
-        printf("%" JSON_INTEGER_FORMAT, json_integer_value(value));
+        g_string_append_printf(xml, "%" JSON_INTEGER_FORMAT,
+                               json_integer_value(value));
         break;
     case JSON_REAL:
-        printf("%g", json_real_value(value));
+        g_string_append_printf(xml, "%g", json_real_value(value));
         break;
     case JSON_TRUE:
-        fputs("true", stdout);
-        break;
     case JSON_FALSE:
-        fputs("false", stdout);
+        g_string_append(xml, json_is_true(value) ? "true" : "false");
         break;
     case JSON_NULL:
         break;
     }
-    printf("</%s>\n", name);
+    g_string_append_printf(xml, "</%s>\n", name);
 }
+
+static void print_xml(json_t *root)
+{
+    g_autoptr(GString) xml = g_string_new(XML_DECLARATION);
+
+    append_xml_element(xml, "kemari", root, 0);
+    fputs(xml->str, stdout);
+}
+
+/* ---- Long lists ---- */
+
+static void append_json_text(GString *json, const char *text)
+{
+    g_autofree char *valid = g_utf8_make_valid(text, -1);
+
+    g_string_append_c(json, '"');
+    for (const char *c = valid; *c; c++) {
+        if (*c == '"' || *c == '\\') {
+            g_string_append_c(json, '\\');
+        }
+        if ((guchar)*c < ' ') {
+            g_string_append_printf(json, "\\u%04X", (unsigned)*c);
+        } else {
+            g_string_append_c(json, *c);
+        }
+    }
+    g_string_append_c(json, '"');
+}
+
+static void append_json_item(GString *json, size_t index,
+                             const struct kmr_ctl_output_field *field)
+{
+    g_string_append(json, index == 0 ? "[\n  {\n" : ",\n  {\n");
+    for (; field->name; field++) {
+        g_string_append(json, "    \"");
+        g_string_append(json, field->name);
+        g_string_append(json, "\": ");
+        if (field->text) {
+            append_json_text(json, field->text);
+        } else {
+            g_string_append_printf(json, "%" PRId64, field->number);
+        }
+        g_string_append(json, field[1].name ? ",\n" : "\n  }");
+    }
+}
+
+static void append_xml_item(GString *xml, size_t index,
+                            const struct kmr_ctl_output_field *field)
+{
+    if (index == 0) {
+        g_string_append(xml, XML_DECLARATION "<kemari>\n");
+    }
+    g_string_append(xml, "  <item>\n");
+    for (; field->name; field++) {
+        g_string_append(xml, "    <");
+        g_string_append(xml, field->name);
+        g_string_append_c(xml, '>');
+        if (field->text) {
+            append_xml_text(xml, field->text, false);
+        } else {
+            g_string_append_printf(xml, "%" PRId64, field->number);
+        }
+        g_string_append(xml, "</");
+        g_string_append(xml, field->name);
+        g_string_append(xml, ">\n");
+    }
+    g_string_append(xml, "  </item>\n");
+}
+
+void kmr_ctl_output_item(enum kmr_ctl_format format, size_t index,
+                         const struct kmr_ctl_output_field *fields)
+{
+    g_autoptr(GString) text = g_string_sized_new(ITEM_BYTES);
+
+    if (format == KMR_CTL_XML) {
+        append_xml_item(text, index, fields);
+    } else {
+        append_json_item(text, index, fields);
+    }
+    fputs(text->str, stdout);
+}
+
+void kmr_ctl_output_end_items(enum kmr_ctl_format format, size_t count)
+{
+    json_auto_t *empty = json_array();
+
+    if (count == 0) {
+        kmr_ctl_output_print(empty, format);
+    } else {
+        puts(format == KMR_CTL_XML ? "</kemari>" : "\n]");
+    }
+}
+
+/* ---- Whole documents ---- */
 
 static void print_members(json_t *root)
 {
@@ -137,8 +252,7 @@ void kmr_ctl_output_print(json_t *root, enum kmr_ctl_format format)
         putchar('\n');
         break;
     case KMR_CTL_XML:
-        puts("<?xml version=\"1.0\" encoding=\"UTF-8\"?>");
-        print_xml_element("kemari", root, 0);
+        print_xml(root);
         break;
     }
 }
