@@ -68,6 +68,28 @@ json_t *kmr_info_write_texts(const char **texts)
     return json;
 }
 
+const char **kmr_info_read_keys(GPtrArray *pool, json_t *json)
+{
+    const char **keys = NULL;
+    const char *key;
+    json_t *value;
+
+    json_object_foreach(json, key, value) {
+        KMR_INFO_APPEND(pool, keys, key);
+    }
+    return keys;
+}
+
+json_t *kmr_info_write_keys(const char **keys)
+{
+    json_t *json = json_object();
+
+    KMR_INFO_EACH(key, keys) {
+        json_object_set_new(json, key, json_true());
+    }
+    return json;
+}
+
 /* ---- The status ---- */
 
 #define DEFINE_PART(type, TABLE)            \

@@ -30,6 +30,7 @@
 #define KMR_INFO_C_OBJECT(type) struct kmr_info_##type
 #define KMR_INFO_C_OBJECT_OR_NULL(type) struct kmr_info_##type
 #define KMR_INFO_C_TEXTS const char **
+#define KMR_INFO_C_KEYS const char **
 #define KMR_INFO_C_LIST(type) struct kmr_info_##type **
 #define KMR_INFO_C_JSON json_t *
 

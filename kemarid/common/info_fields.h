@@ -15,6 +15,7 @@
  *   OBJECT(t)          struct kmr_info_t
  *   OBJECT_OR_NULL(t)  the same, which JSON has as null unless it is `present`
  *   TEXTS, LIST(t)     a list of texts, or of pointers to struct kmr_info_t
+ *   KEYS               a list of texts, which JSON has as an object's keys
  *   JSON               a json_t * that another module defines, or NULL for null
  */
 

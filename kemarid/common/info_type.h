@@ -34,6 +34,7 @@
 #define KMR_INFO_READ_OBJECT(type) kmr_info_##type##_read(pool, value)
 #define KMR_INFO_READ_OBJECT_OR_NULL(type) kmr_info_##type##_read(pool, value)
 #define KMR_INFO_READ_TEXTS kmr_info_read_texts(pool, value)
+#define KMR_INFO_READ_KEYS kmr_info_read_keys(pool, value)
 #define KMR_INFO_READ_LIST(type) kmr_info_##type##_read_list(pool, value)
 #define KMR_INFO_READ_JSON (json_is_null(value) ? NULL : value)
 
@@ -74,6 +75,7 @@ static inline const char *kmr_info_read_text(const json_t *json)
 #define KMR_INFO_WRITE_OBJECT_OR_NULL(type) \
     (value->present ? KMR_INFO_WRITE_OBJECT(type) : json_null())
 #define KMR_INFO_WRITE_TEXTS kmr_info_write_texts(*value)
+#define KMR_INFO_WRITE_KEYS kmr_info_write_keys(*value)
 #define KMR_INFO_WRITE_LIST(type) kmr_info_##type##_write_list(*value)
 #define KMR_INFO_WRITE_JSON (*value ? json_incref(*value) : json_null())
 
@@ -104,6 +106,8 @@ static inline const char *kmr_info_read_text(const json_t *json)
 
 const char **kmr_info_read_texts(GPtrArray *pool, const json_t *json);
 json_t *kmr_info_write_texts(const char **texts);
+const char **kmr_info_read_keys(GPtrArray *pool, json_t *json);
+json_t *kmr_info_write_keys(const char **keys);
 
 #define KMR_INFO_LIST_FUNCTIONS(tag)                                      \
     G_GNUC_UNUSED static struct tag **tag##_read_list(GPtrArray *pool,    \

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * This file runs a task of kemarictl across the cluster. The kemarid that gets
- * the request broadcasts it, and collects the results. Each kemarid runs the
- * task in a child process, because a task may hang.
+ * the request broadcasts it, and collects the results. Each addressed kemarid
+ * runs the task in a child process, because a task may hang.
  *
  * A UUID matches the results to their request. The doctor's messages have none;
  * their ID is "" here.
@@ -27,6 +27,9 @@
 #define DOCTOR_TIMEOUT_MS 20000u /* libvirt's first reply can be slow. */
 #define TASK_TIMEOUT_MS 60000u
 #define DELIVERY_MS 2000u
+#define WATCH_MS 250u /* A call looks this often for nodes that have left. */
+#define PROTOCOL_0_3 20
+#define STDERR_SHOWN 400
 #define TASKS_MAX 16 /* This leaves child processes for the VMs. */
 
 /* An execution is a task that runs on this node. */
@@ -36,6 +39,7 @@ struct execution {
     struct kmr_child *child;
     bool encrypted;  /* The task was told that its result is encrypted. */
     bool provisions; /* It may create what the survey has missed. */
+    bool explains;   /* The caller understands the reply for a failure. */
 };
 
 /* A call is a local client's request that waits for the nodes' results. */
@@ -45,6 +49,8 @@ struct call {
     struct kmr_ipc_client *client;
     json_t *results; /* by node name; null until the node has answered */
     bool answered;   /* At least one node has answered. */
+    bool explains;   /* The client understands the result for a failure. */
+    uint64_t began_ms;
     struct kmr_timer timer;
 };
 
@@ -63,47 +69,127 @@ static uint32_t timeout_ms(const char *id)
     return id[0] ? TASK_TIMEOUT_MS : DOCTOR_TIMEOUT_MS;
 }
 
+static bool has_text(const json_t *message, const char *key, const char *text)
+{
+    return g_strcmp0(json_string_value(json_object_get(message, key)), text) ==
+           0;
+}
+
 bool kmr_cluster_task_only_reads(const char *request)
 {
-    json_auto_t *json = json_loads(request, 0, NULL);
+    json_auto_t *message = json_loads(request, 0, NULL);
 
-    return g_strcmp0(json_string_value(json_object_get(json, "task")),
-                     "streams") == 0;
+    return has_text(message, "task", "streams");
+}
+
+static bool is_addressed(const json_t *message, const char *node)
+{
+    const json_t *to = json_object_get(message, "to");
+
+    if (json_object_get(message, "wait_for")) {
+        return has_text(message, "wait_for", node);
+    }
+    for (size_t i = 0; i < json_array_size(to); i++) {
+        if (g_strcmp0(json_string_value(json_array_get(to, i)), node) == 0) {
+            return true;
+        }
+    }
+    return !json_is_array(to);
+}
+
+/* Release 0.3 takes some broadcast tasks' failures for an empty success. */
+static bool understands_failure(const json_t *message)
+{
+    return json_object_get(message, "to") ||
+           json_object_get(message, "wait_for");
+}
+
+static json_t *failure(int code, const char *reason)
+{
+    g_autofree char *text = g_utf8_make_valid(reason, -1);
+
+    return json_pack("{s:i, s:s}", "code", code, "error", text);
 }
 
 /* ---- running a task on this node ---- */
 
+static void reply(const struct execution *execution, const char *result)
+{
+    struct kmr_msg msg = {
+        .type = execution->id[0] ? KMR_MSG_TASK_REPLY : KMR_MSG_DOCTOR_REPLY,
+        .secret = execution->encrypted,
+        .blob = result,
+        .blob_len = (uint32_t)strlen(result),
+    };
+
+    kmr_text_set(msg.id, sizeof(msg.id), execution->id);
+    kmr_broadcast_message(execution->daemon, &msg);
+}
+
+/* The code is never the cause's, which a caller could take for the task's. */
+static void reply_failure(const struct execution *execution, const char *cause,
+                          const char *detail)
+{
+    g_autofree char *reason =
+        g_strdup_printf("kemarictl %s%s%.*s", cause, *detail ? ": " : "",
+                        STDERR_SHOWN, detail);
+
+    qb_log(LOG_WARNING, "a task for a command has failed: %s", reason);
+    if (execution->explains) {
+        json_auto_t *result = failure(-EIO, reason);
+        g_autofree char *text = json_dumps(result, JSON_COMPACT);
+
+        reply(execution, text);
+    }
+}
+
+/* Returns why the child has no result, to g_free(), or NULL. */
+static char *find_failure(const struct execution *execution,
+                          const struct kmr_child_result *result)
+{
+    if (result->end == KMR_CHILD_TIMEOUT) {
+        return g_strdup_printf("did not end within %u s",
+                               timeout_ms(execution->id) / 1000);
+    }
+    if (result->end == KMR_CHILD_SIGNALED) {
+        return g_strdup_printf("was killed by signal %d", result->code);
+    }
+    if (result->truncated) {
+        return g_strdup("has printed too much");
+    }
+
+    json_auto_t *json = json_loadb(result->out, result->out_len, 0, NULL);
+
+    return json ? NULL
+                : g_strdup_printf("has exited with %d, and without a result",
+                                  result->code);
+}
+
 static void on_executed(const struct kmr_child_result *result, void *user)
 {
     g_autofree struct execution *execution = user;
-    struct kmr_msg msg = { .type = execution->id[0] ? KMR_MSG_TASK_REPLY
-                                                    : KMR_MSG_DOCTOR_REPLY };
+    g_autofree char *cause = find_failure(execution, result);
 
     g_queue_remove(&execution->daemon->task_executions, execution);
     if (execution->provisions) {
         kmr_host_survey_repeat(execution->daemon);
     }
-    if (result->end == KMR_CHILD_TIMEOUT || result->truncated ||
-        result->out_len == 0) {
-        qb_log(LOG_WARNING, "kemarictl %s failed: %s",
-               execution->id[0] ? "node-task" : "doctor --here", result->err);
-        return; /* The requesting node reports the missing result. */
+    if (cause) {
+        reply_failure(execution, cause, result->err);
+    } else {
+        reply(execution, result->out);
     }
-    kmr_text_set(msg.id, sizeof(msg.id), execution->id);
-    msg.secret = execution->encrypted;
-    msg.blob = result->out;
-    msg.blob_len = (uint32_t)result->out_len;
-    kmr_broadcast_message(execution->daemon, &msg);
 }
 
 static void execute(struct kmr_daemon *daemon, const char *id,
-                    const char *request, bool encrypted)
+                    const char *request, const json_t *message)
 {
     static const char *const doctor[] = { "kemarictl", "--output-as=json",
                                           "doctor", "--here", NULL };
     const char *const task[] = { "kemarictl", "node-task",
                                  daemon->config.node_name, NULL };
     const char *const env[] = { KMR_IPC_ENCRYPTED_ENV, "1", NULL };
+    bool encrypted = request && kmr_broadcast_can_encrypt(daemon);
     struct kmr_child_spec spec = {
         .argv = request ? task : doctor,
         .env = encrypted ? env : NULL,
@@ -112,27 +198,49 @@ static void execute(struct kmr_daemon *daemon, const char *id,
         .out_max = request ? KMR_WIRE_TASK_MAX : KMR_WIRE_DOCTOR_MAX,
     };
     g_autofree struct execution *execution = g_new0(struct execution, 1);
-    int err = -EAGAIN;
+    /* The readers on all nodes must leave room for an administrator's task. */
+    unsigned limit = request && kmr_cluster_task_only_reads(request)
+                         ? TASKS_MAX / 2
+                         : TASKS_MAX;
 
     if (find(&daemon->task_executions, id)) {
         return; /* The running doctor's result goes to all nodes. */
     }
     execution->daemon = daemon;
     execution->encrypted = encrypted;
-    execution->provisions = request && (strstr(request, "\"provision\"") ||
-                                        strstr(request, "\"copy\""));
+    execution->explains = understands_failure(message);
+    execution->provisions = has_text(message, "task", "provision") ||
+                            has_text(message, "task", "copy");
     kmr_text_set(execution->id, sizeof(execution->id), id);
-    /* The readers on all nodes must leave room for an administrator's task. */
-    if (daemon->task_executions.length <
-        (request && kmr_cluster_task_only_reads(request) ? TASKS_MAX / 2
-                                                         : TASKS_MAX)) {
-        err = kmr_child_start(&spec, on_executed, execution, &execution->child);
+    if (daemon->task_executions.length >= limit) {
+        reply_failure(execution, "cannot start",
+                      "too many tasks run; try again soon");
+        return;
     }
+
+    int err = kmr_child_start(&spec, on_executed, execution, &execution->child);
+
     if (err < 0) {
-        qb_log(LOG_WARNING, "cannot run kemarictl: %s", strerror(-err));
+        reply_failure(execution, "cannot start", strerror(-err));
         return;
     }
     g_queue_push_tail(&daemon->task_executions, g_steal_pointer(&execution));
+}
+
+static void on_request(struct kmr_daemon *daemon,
+                       const struct kmr_member *sender,
+                       const struct kmr_msg *msg)
+{
+    g_autofree char *request =
+        g_strndup(msg->blob_len ? msg->blob : "", msg->blob_len);
+    json_auto_t *message = json_loads(request, 0, NULL);
+    /* Release 0.3 ignores "to". kemarictl then replies without the task. */
+    bool awaits_all =
+        sender->latest <= PROTOCOL_0_3 && !json_object_get(message, "wait_for");
+
+    if (awaits_all || is_addressed(message, daemon->config.node_name)) {
+        execute(daemon, msg->id, request, message);
+    }
 }
 
 static void cancel_execution(void *data)
@@ -152,14 +260,61 @@ static void free_call(void *data)
     json_decref(call->results);
 }
 
-/* Replies to the client, once all nodes have answered or at the timeout. */
-static void finish(void *data)
+/* A kemarid that never sent a status is skipped. The other nodes report it. */
+static bool takes_part(const struct kmr_member *node)
 {
-    struct call *call = data;
+    return node->nodeid != 0 && node->present && node->reported;
+}
+
+/* A kemarid that has restarted has lost the task. */
+static bool has_left(const struct call *call, const char *name)
+{
+    const struct kmr_member *node =
+        kmr_group_by_name(&call->daemon->group, name);
+
+    return !node || !node->present || node->joined_ms > call->began_ms;
+}
+
+static bool awaits_a_node(const struct call *call)
+{
+    const char *name;
+    json_t *result;
+
+    json_object_foreach(call->results, name, result) {
+        if (json_is_null(result) && !has_left(call, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void explain_missing(struct call *call)
+{
+    const char *name;
+    json_t *result;
+
+    json_object_foreach(call->results, name, result) {
+        if (json_is_null(result) && has_left(call, name)) {
+            g_autofree char *reason =
+                g_strdup_printf("%s or its kemarid has gone offline meanwhile",
+                                name);
+
+            json_object_set_new(call->results, name,
+                                failure(-ECONNRESET, reason));
+        }
+    }
+}
+
+static void finish(struct call *call)
+{
+    if (call->explains) {
+        explain_missing(call);
+    }
+
     json_auto_t *root = json_pack("{s:O}", "nodes", call->results);
     g_autofree char *text = json_dumps(root, JSON_COMPACT);
 
-    if (call->answered) {
+    if (call->answered || call->explains) {
         kmr_ipc_reply(call->client, text ? 0 : 1, text ? text : "", "");
     } else {
         /* The doctor then examines this node, and may find the cause. */
@@ -169,23 +324,17 @@ static void finish(void *data)
     free_call(call);
 }
 
-/* A kemarid that never sent a status is skipped. The other nodes report it. */
-static bool takes_part(const struct kmr_member *node)
+/* Replies to the client once no more result can come, or at the timeout. */
+static void watch(void *data)
 {
-    return node->nodeid != 0 && node->present && node->reported;
-}
+    struct call *call = data;
+    uint64_t due_ms = call->began_ms + timeout_ms(call->id) + DELIVERY_MS;
 
-static bool all_answered(const struct call *call)
-{
-    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        const struct kmr_member *node = &call->daemon->group.members[i];
-
-        if (takes_part(node) &&
-            json_is_null(json_object_get(call->results, node->name))) {
-            return false;
-        }
+    if (awaits_a_node(call) && kmr_now_ms() < due_ms) {
+        kmr_timer_start(&call->timer, WATCH_MS, watch, call);
+    } else {
+        finish(call);
     }
-    return true;
 }
 
 /* Returns why no task can run now, or NULL. */
@@ -206,8 +355,7 @@ void kmr_cluster_task_request(struct kmr_daemon *daemon,
 {
     const char *error = refusal(daemon);
     struct kmr_msg msg = { .type = KMR_MSG_DOCTOR_REQUEST };
-    json_auto_t *json = json_loads(request, 0, NULL);
-    const char *only = json_string_value(json_object_get(json, "wait_for"));
+    json_auto_t *message = json_loads(request, 0, NULL);
     struct call *call;
 
     if (error) {
@@ -224,24 +372,26 @@ void kmr_cluster_task_request(struct kmr_daemon *daemon,
     kmr_text_set(call->id, sizeof(call->id), msg.id);
     call->daemon = daemon;
     call->client = client;
+    call->explains = understands_failure(message);
+    call->began_ms = kmr_now_ms();
     call->results = json_object();
     KMR_GROUP_EACH(node, &daemon->group) {
-        if (takes_part(node) && (!only || strcmp(only, node->name) == 0)) {
+        if (takes_part(node) && is_addressed(message, node->name)) {
             json_object_set_new(call->results, node->name, json_null());
         }
     }
     g_queue_push_tail(&daemon->task_calls, call);
-    kmr_timer_start(&call->timer, timeout_ms(call->id) + DELIVERY_MS, finish,
-                    call);
+    kmr_timer_start(&call->timer, WATCH_MS, watch, call);
     kmr_broadcast_message(daemon, &msg);
 }
 
 static void collect(struct call *call, const struct kmr_member *node,
                     const struct kmr_msg *msg)
 {
-    json_t *result = json_loadb(msg->blob, msg->blob_len, 0, NULL);
+    json_auto_t *result = json_loadb(msg->blob, msg->blob_len, 0, NULL);
 
-    if (!result) {
+    /* A node of release 0.3 also replies if it is not addressed. */
+    if (!result || !json_object_get(call->results, node->name)) {
         return;
     }
     if (msg->type == KMR_MSG_DOCTOR_REPLY) {
@@ -250,9 +400,9 @@ static void collect(struct call *call, const struct kmr_member *node,
                             json_integer(
                                 (json_int_t)(kmr_wall_us() / 1000000)));
     }
-    json_object_set_new(call->results, node->name, result);
+    json_object_set(call->results, node->name, result);
     call->answered = true;
-    if (all_answered(call)) {
+    if (!awaits_a_node(call)) {
         finish(call);
     }
 }
@@ -262,12 +412,9 @@ void kmr_cluster_task_on_message(struct kmr_daemon *daemon,
                                  const struct kmr_msg *msg)
 {
     if (msg->type == KMR_MSG_DOCTOR_REQUEST) {
-        execute(daemon, "", NULL, false);
+        execute(daemon, "", NULL, NULL);
     } else if (msg->type == KMR_MSG_TASK_REQUEST) {
-        g_autofree char *request =
-            g_strndup(msg->blob_len ? msg->blob : "", msg->blob_len);
-
-        execute(daemon, msg->id, request, kmr_broadcast_can_encrypt(daemon));
+        on_request(daemon, node, msg);
     } else if (msg->type != KMR_MSG_TASK_REPLY ||
                !kmr_host_survey_on_message(daemon, node, msg)) {
         const char *id = msg->type == KMR_MSG_TASK_REPLY ? msg->id : "";

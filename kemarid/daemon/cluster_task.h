@@ -16,11 +16,19 @@
 void kmr_cluster_task_stop(struct kmr_daemon *daemon);
 
 /*
- * Runs the JSON text `request` on all nodes, or the doctor if that is NULL.
+ * Runs the JSON text `request`, or the doctor if that is NULL. Its members are:
+ *
+ *   task, request  These are for `kemarictl node-task`.
+ *   to             This is an array of the nodes that run it, or "online".
+ *   wait_for       This repeats a single such node, for release 0.3.
+ *
  * Replies to `client` with {"nodes": {NAME: RESULT}} within 62 s, or 22 s for
- * the doctor. A node that does not answer has the result null. The request
- * fails if no node answers. With the member "wait_for", only that node is
- * awaited, since a node of an older release does not answer an unknown task.
+ * the doctor. An offline node is left out, and one that does not answer has the
+ * result null. If the task has no result, or its node fails meanwhile, the
+ * result is {"code": -errno, "error": REASON}.
+ *
+ * A request of release 0.3 may name no node, and then runs on all. It gets null
+ * in place of such a reason, and fails if no node answers.
  */
 void kmr_cluster_task_request(struct kmr_daemon *daemon,
                               struct kmr_ipc_client *client,

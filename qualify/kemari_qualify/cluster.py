@@ -50,7 +50,8 @@ def request(*words):
 
 def task(name, nodes, arguments):
     """Returns the results of a node task by node. Each one must succeed."""
-    message = json.dumps({"task": name, "request": arguments})
+    message = json.dumps({"task": name, "request": arguments,
+                          "to": list(nodes)})
     results = request("task", message)["nodes"]
     for node in nodes:
         if results.get(node) is None:

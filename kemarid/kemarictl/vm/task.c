@@ -53,6 +53,11 @@ static void release_json(void *json)
     json_decref(json);
 }
 
+json_t *kmr_ctl_keep_json(json_t *json)
+{
+    return kmr_ctl_keep(json, release_json);
+}
+
 /* ---- The node that runs a task ---- */
 
 /* A kemarid of release 0.3 starts each task on all nodes. */
@@ -140,6 +145,7 @@ static struct kmr_ctl_task_answer *decode(const struct kmr_ctl_task *task,
 
     answer->node = kmr_ctl_text("%s", node);
     answer->error = "";
+    answer->offline = !result;
     if (!result) {
         answer->err = -EHOSTDOWN;
         answer->error = kmr_ctl_text("%s or its kemarid is offline", node);
@@ -153,7 +159,7 @@ static struct kmr_ctl_task_answer *decode(const struct kmr_ctl_task *task,
         answer->err = code ? code : -EIO;
         answer->error = kmr_ctl_text("%s", kmr_ctl_json_str(result, "error"));
     } else {
-        answer->reply = kmr_ctl_keep(decode_reply(task, result), release_json);
+        answer->reply = kmr_ctl_keep_json(decode_reply(task, result));
     }
     return answer;
 }
@@ -184,7 +190,7 @@ static kmr_err check_nodes(const struct kmr_ctl_task *task, const char **nodes,
     return 0;
 }
 
-/* Gets a new object that maps each node to its result. */
+/* Gets a scratch object that maps each node to its result. */
 static kmr_err send_task(const struct kmr_ctl_task *task, const char **nodes,
                          json_t *request, json_t **ret_results)
 {
@@ -207,7 +213,8 @@ static kmr_err send_task(const struct kmr_ctl_task *task, const char **nodes,
     if (kmr_ctl_client_call(KMR_ARGV("task", text), WAIT_MS, &reply) != 0) {
         return kmr_ctl_error_prefix(-EIO, "cannot ask the nodes: ");
     }
-    *ret_results = json_incref(json_object_get(reply, "nodes"));
+    *ret_results =
+        kmr_ctl_keep_json(json_incref(json_object_get(reply, "nodes")));
     return 0;
 }
 
@@ -228,30 +235,23 @@ kmr_err kmr_ctl_task_call(const struct kmr_ctl_task *task, const char *node,
     return 0;
 }
 
-static const char **list_keys(json_t *object)
+const char *kmr_ctl_task_blame(const char *node, const char *error)
 {
-    const char **keys = NULL;
-    const char *key;
-    json_t *value;
-
-    json_object_foreach(object, key, value) {
-        KMR_CTL_APPEND(keys, key);
+    /* The message about an absent node begins with its name. */
+    if (g_str_has_prefix(error, kmr_ctl_text("%s ", node))) {
+        return error;
     }
-    return keys;
+    return kmr_ctl_text("%s: %s", node, error);
 }
 
 static kmr_err require_success(struct kmr_ctl_task_answer **answers)
 {
     KMR_INFO_EACH(answer, answers) {
-        if (!answer->err) {
-            continue;
+        if (answer->err) {
+            return kmr_ctl_fail(answer->err, "%s",
+                                kmr_ctl_task_blame(answer->node,
+                                                   answer->error));
         }
-        /* The message about an absent node begins with its name. */
-        if (g_str_has_prefix(answer->error,
-                             kmr_ctl_text("%s ", answer->node))) {
-            return kmr_ctl_fail(answer->err, "%s", answer->error);
-        }
-        return kmr_ctl_fail(answer->err, "%s: %s", answer->node, answer->error);
     }
     return 0;
 }
@@ -262,15 +262,19 @@ kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
                                struct kmr_ctl_task_answer ***ret_answers)
 {
     bool online = nodes == kmr_ctl_online_nodes;
-    json_auto_t *results = NULL;
+    json_t *results = NULL;
 
-    kmr_ctl_keep(request, release_json);
+    kmr_ctl_keep_json(request);
+    if (!nodes) {
+        *ret_answers = NULL;
+        return 0;
+    }
     if (task->since || (needs_all && !online)) {
         TRY(check_nodes(task, nodes, needs_all));
     }
     TRY(send_task(task, nodes, request, &results));
     if (online) {
-        nodes = list_keys(results);
+        nodes = kmr_info_read_keys(kmr_ctl_task_pool(), results);
     }
 
     struct kmr_ctl_task_answer **answers = NULL;

@@ -43,7 +43,9 @@ struct kmr_ctl_task {
     enum kmr_ctl_reply_form form;
     bool destroys; /* It deletes or overwrites a guest's data. */
     bool stops;    /* It stops or resets a guest. */
-    bool local;    /* kemarid runs it for itself, and reads the exit status. */
+    /* This optional test limits those two marks to some requests. */
+    bool (*is_harmful)(const json_t *request);
+    bool local; /* kemarid runs it for itself, and reads the exit status. */
     kmr_err (*serve)(const json_t *request, json_t **ret_reply);
 };
 
@@ -72,6 +74,12 @@ extern const char *kmr_ctl_online_nodes[];
 #define KMR_CTL_CALL_EACH(id, nodes, request, ret_answers) \
     id##_call_many(nodes, false, request, ret_answers)
 
+/* Returns "NODE: ERROR", unless the answer's error begins with its node. */
+const char *kmr_ctl_task_blame(const char *node, const char *error);
+
+/* Makes the reference `json` a scratch value, and returns it. */
+json_t *kmr_ctl_keep_json(json_t *json);
+
 /* Returns the name of the node on which this task runs. */
 const char *kmr_ctl_task_node(void);
 
@@ -91,20 +99,29 @@ const struct kmr_ctl_task *kmr_ctl_task_find(const char *name);
 int kmr_ctl_task_serve(const char *node, const json_t *message);
 
 /* Declares a task. The last arguments are members of `struct kmr_ctl_task`. */
-#define KMR_CTL_TASK(id, REQUEST, REPLY, ...)                            \
+#define KMR_CTL_TASK(id, REQUEST, REPLY, ...) \
+    KMR_CTL_TASK_DECLARE(id, REQUEST, REPLY); \
+    KMR_CTL_TASK_DEFINE(id, __VA_ARGS__)
+
+/* If other files call the task, its header has this half. */
+#define KMR_CTL_TASK_DECLARE(id, REQUEST, REPLY)                         \
     KMR_INFO_LOCAL_STRUCT(id##_request, REQUEST)                         \
     KMR_INFO_LOCAL_STRUCT(id##_reply, REPLY)                             \
     struct id##_answer {                                                 \
         const char *node;                                                \
         int err;           /* the task's result, or why there is none */ \
         const char *error; /* the message for `err`, or "" */            \
+        bool offline;      /* The task has not reached the node. */      \
         struct id##_reply reply;                                         \
     };                                                                   \
-    static const struct kmr_ctl_task id##_task;                          \
-    KMR_CTL_TASK_SERVER(id)                                              \
+    extern const struct kmr_ctl_task kmr_ctl_##id##_task;                \
     KMR_CTL_TASK_CLIENT(id)                                              \
-    static const struct kmr_ctl_task id##_task = { .serve = id##_serve,  \
-                                                   __VA_ARGS__ }
+    struct id##_answer
+
+#define KMR_CTL_TASK_DEFINE(id, ...)                                       \
+    KMR_CTL_TASK_SERVER(id)                                                \
+    const struct kmr_ctl_task kmr_ctl_##id##_task = { .serve = id##_serve, \
+                                                      __VA_ARGS__ }
 
 /* ---- Only KMR_CTL_TASK() uses the rest. ---- */
 
@@ -112,6 +129,7 @@ struct kmr_ctl_task_answer {
     const char *node;
     int err;
     const char *error;
+    bool offline;
     json_t *reply;
 };
 
@@ -142,7 +160,7 @@ kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
                                                                       \
     __attribute__((constructor)) static void id##_register(void)      \
     {                                                                 \
-        kmr_ctl_task_register(&id##_task);                            \
+        kmr_ctl_task_register(&kmr_ctl_##id##_task);                  \
     }
 
 #define KMR_CTL_TASK_CLIENT(id)                                                \
@@ -152,8 +170,8 @@ kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
     {                                                                          \
         json_t *reply = NULL;                                                  \
                                                                                \
-        TRY(kmr_ctl_task_call(&id##_task, node, id##_request_write(request),   \
-                              &reply));                                        \
+        TRY(kmr_ctl_task_call(&kmr_ctl_##id##_task, node,                      \
+                              id##_request_write(request), &reply));           \
         if (ret_reply) {                                                       \
             *ret_reply = id##_reply_read(kmr_ctl_task_pool(), reply);          \
         }                                                                      \
@@ -167,13 +185,14 @@ kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
         struct kmr_ctl_task_answer **untyped = NULL;                           \
         struct id##_answer **answers = NULL;                                   \
                                                                                \
-        TRY(kmr_ctl_task_call_many(&id##_task, nodes, needs_all,               \
+        TRY(kmr_ctl_task_call_many(&kmr_ctl_##id##_task, nodes, needs_all,     \
                                    id##_request_write(request), &untyped));    \
         KMR_INFO_EACH(each, untyped) {                                         \
             struct id##_answer answer = {                                      \
                 each->node,                                                    \
                 each->err,                                                     \
                 each->error,                                                   \
+                each->offline,                                                 \
                 id##_reply_read(kmr_ctl_task_pool(), each->reply),             \
             };                                                                 \
                                                                                \
