@@ -336,23 +336,25 @@ static void test_guest_that_runs_on_has_not_shut_down(void **state)
 static void test_guest_is_not_held_after_a_blackout(void **state)
 {
 #define BOOTS_ALONE(node)                            \
-    BOOT "20 " node " host -> failed (lost power)\n" \
-         "70 " node " host -> booted (booted)\n"
-#define FENCED "73 node2 host -> fenced/node1 (was fenced)\n"
+    BOOT "15 " node " host -> failed (lost power)\n" \
+         "21 " node " host -> booted (booted)\n"
+#define FENCED(node) "23 node3 host -> fenced/" node " (was fenced)\n"
+#define HOLDS "22 node1 PROTECTED -> HOLDING/node2 (silent)\n"
+#define IS_DOWN "2026-02-03 12:00:15 vm0: is down"
     (void)state;
     expect_lines(BOOTS_ALONE("node2"), true,
-                 "2026-02-03 12:00:20 vm0: is down, unless it has survived on "
-                 "node1, which has not reported since (node2 lost power)\n");
+                 IS_DOWN ", unless it has survived on node1, which has not "
+                         "reported since (node2 lost power)\n");
     expect_lines(BOOTS_ALONE("node1"), true,
-                 "2026-02-03 12:00:20 vm0: is down, unless it has survived on "
-                 "node2, which has not reported since (node1 lost power)\n");
-    expect_lines(BOOTS_ALONE("node2") FENCED, true,
-                 "2026-02-03 12:00:20 vm0: is down (node2 lost power)\n");
+                 IS_DOWN ", unless it has survived on node2, which has not "
+                         "reported since (node1 lost power)\n");
+    expect_lines(BOOTS_ALONE("node2") FENCED("node1"), true,
+                 IS_DOWN " (node2 lost power)\n");
+    expect_lines(BOOTS_ALONE("node1") FENCED("node2"), true,
+                 IS_DOWN " (node1 lost power)\n");
     /* This owner has kept the guest, until it was fenced. */
-    expect_lines(
-        BOOTS_ALONE(
-            "node2") "71 node1 PROTECTED -> HOLDING/node2 (silent)\n" FENCED,
-        true, "2026-02-03 12:00:20 vm0: is down (node1 was fenced)\n");
+    expect_lines(BOOTS_ALONE("node2") HOLDS FENCED("node1"), true,
+                 "2026-02-03 12:00:22 vm0: is down (node1 was fenced)\n");
 }
 
 static void test_events_name_the_other_node(void **state)

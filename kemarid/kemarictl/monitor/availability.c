@@ -266,12 +266,48 @@ static void on_vm_event(struct guest *guest,
     }
 }
 
+/* After a blackout, nobody has seen the fenced host leave. */
+static void on_fenced(struct guest *guest,
+                      const struct kmr_history_event *event, bool is_owner)
+{
+    if (!is_owner && guest->period->unheard) {
+        lose_standby(guest, event);
+    } else if (is_owner && is_silent(guest) && !guest->owner_died) {
+        lose_owner(guest, event);
+        /* The fencing of an unheard host only ends the outage. */
+        if (is_in(guest, KMR_PERIOD_DOWN) && !guest->period->unheard) {
+            guest->period->cause = event;
+        }
+    }
+}
+
+static void on_host_gone(struct guest *guest,
+                         const struct kmr_history_event *event, bool is_owner)
+{
+    const char *other = is_owner ? guest->standby : guest->owner;
+    bool observed = IS(event->to, "lost");
+    bool ran = runs(guest);
+
+    if (!is_owner) {
+        lose_standby(guest, event);
+    } else {
+        guest->presumed = observed && (guest->presumed || ran);
+        lose_owner(guest, event);
+        if (IS(event->to, "failed")) {
+            guest->period->cause = event;
+        }
+    }
+    /* A side that had outlived this host would have reported its loss. */
+    if (ran && !observed && is_in(guest, KMR_PERIOD_HELD)) {
+        guest->period->unheard = other;
+    }
+}
+
 static void on_node_event(struct guest *guest,
                           const struct kmr_history_event *event)
 {
     const char *host = event->object[0] ? event->object : event->node;
     bool is_owner = IS(guest->owner, host);
-    bool observed = IS(event->to, "lost");
 
     if (!(runs(guest) || is_silent(guest)) ||
         !(is_owner || IS(guest->standby, host))) {
@@ -279,40 +315,18 @@ static void on_node_event(struct guest *guest,
     }
     refine_start(guest, event);
     if (IS(event->from, "quorate")) {
-        if (observed && is_in(guest, KMR_PERIOD_HELD)) {
+        if (IS(event->to, "lost") && is_in(guest, KMR_PERIOD_HELD)) {
             guest->period->cause = event;
         }
-        return;
-    }
-    /* After a blackout, nobody has seen the owner leave. */
-    if (IS(event->to, "fenced") && is_owner && is_silent(guest) &&
-        !guest->owner_died) {
-        lose_owner(guest, event);
-        /* The fencing then ends the outage, and has not caused it. */
-        if (is_in(guest, KMR_PERIOD_DOWN) && !guest->period->unheard) {
-            guest->period->cause = event;
+    } else if (IS(event->to, "fenced")) {
+        on_fenced(guest, event, is_owner);
+    } else if (IS(event->to, "lost")) {
+        /* If a pair's stream has broken, too, its other side reports that. */
+        if (!is_in(guest, KMR_PERIOD_PROTECTED)) {
+            on_host_gone(guest, event, is_owner);
         }
-    }
-    /* If a pair's stream has broken, too, its other side reports that. */
-    if (observed ? is_in(guest, KMR_PERIOD_PROTECTED)
-                 : !IS(event->to, "failed") && !IS(event->to, "booted")) {
-        return;
-    }
-    const char *other = is_owner ? guest->standby : guest->owner;
-    bool was_noticed = !runs(guest) || observed;
-
-    if (!is_owner) {
-        lose_standby(guest, event);
-    } else {
-        guest->presumed = observed && (guest->presumed || runs(guest));
-        lose_owner(guest, event);
-        if (IS(event->to, "failed")) {
-            guest->period->cause = event;
-        }
-    }
-    /* A side that had outlived this host would have reported its loss. */
-    if (!was_noticed && is_in(guest, KMR_PERIOD_HELD)) {
-        guest->period->unheard = other;
+    } else if (IS(event->to, "failed") || IS(event->to, "booted")) {
+        on_host_gone(guest, event, is_owner);
     }
 }
 
