@@ -172,7 +172,7 @@ kmr_err kmr_ctl_definition_load(const char *vm,
     struct kmr_ctl_definition *definition;
     const xmlNode *template;
     xmlDoc *doc;
-    int err;
+    int err = 0;
 
     TRY(check_name(vm));
     TRY(kmr_ctl_cib_query(path, &doc));
