@@ -178,6 +178,30 @@ def test_memory_must_fit_two_hosts(create):
                                       "--disks=shared", status=1)
 
 
+def test_implausible_memory_needs_force(create, monkeypatch):
+    def in_editor(old, new):
+        monkeypatch.setenv("VISUAL", f"sed -i s,{old},{new},")
+
+    before = Path("/run/cib.xml").read_text()
+    assert "only 1 MiB" in edit("--memory=1M", status=1)
+    assert "only 31 MiB" in edit("--memory=31M", status=1)
+    in_editor("MiB", "KiB")
+    assert "only 0.25 MiB" in edit(status=1)
+    in_editor("</memory>", "</memory><currentMemory>1024</currentMemory>")
+    assert "only 1 MiB" in edit(status=1)
+    Path("/run/new.xml").write_text(DOMAIN.format(
+        name="new", number=3, more="", mac="52:54:00:00:00:03").replace(
+            ">256<", ">8<"))
+    define = "define", "/run/new.xml", "--disks=shared"
+    assert "add --force" in kemarictl(*define, status=1)
+    assert Path("/run/cib.xml").read_text() == before
+
+    assert "only 8 MiB" not in kemarictl(*define, "--force", status=None)
+    edit("--force")
+    assert domain().findtext("currentMemory") == "1024"
+    edit("--vcpus=2")  # The size was accepted once.
+
+
 def test_mac_address_of_another_vm_is_refused(create, monkeypatch):
     monkeypatch.setenv("VISUAL", f"sed -i s/{OWN_MAC}/52:54:0:A:BC:2/")
     assert "the MAC address 52:54:0:A:BC:2 belongs to the VM other" in edit(
@@ -212,6 +236,14 @@ def test_edit_is_pending_until_the_boot(create):
     kemarictl("prepare-boot", "vm0", "node1")
     assert not pending()
     assert "kemari-booted" not in Path("/run/cib.xml").read_text()
+
+
+def test_each_part_of_an_edit_is_pending(create):
+    create("<currentMemory unit='MiB'>256</currentMemory>"
+           "<vcpu placement='static'>1</vcpu>")
+    edit("--memory", "192M", "--vcpus", "2")
+    text, = pending()
+    assert "of memory, currentMemory, vcpu waits" in text
 
 
 def set_meta(name, value):

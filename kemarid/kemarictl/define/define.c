@@ -387,6 +387,8 @@ static kmr_err check(struct kmr_ctl_operation *op)
         (err = pin(new, vm->definition)) ||
         (vm->definition && (err = check_change(vm, new))) ||
         (err = kmr_ctl_definition_conflict_check_edit(new, vm->definition)) ||
+        (!kmr_ctl_command_flag(op->args, "--force") &&
+         (err = kmr_ctl_host_memory_check_typo(vm->definition, new))) ||
         (err = kmr_ctl_host_memory_check(vm, new)) ||
         (err = check_cluster(new, vm->definition)) ||
         (err = check_file(request)) ||
@@ -540,6 +542,7 @@ static const struct kmr_ctl_option define_options[] = {
       false },
     { "--allow-host-network", NULL, "Accept a network that ends at this host",
       false },
+    { "--force", NULL, "Accept an implausibly small memory size", false },
     { "--disks", "MODE", "Storage mode: shared, replicated or reserved",
       false },
     { "--origin", "NODE", "Node whose replica has the data (default: this one)",

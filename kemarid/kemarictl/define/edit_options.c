@@ -3,14 +3,14 @@
 #include "kemarictl/define/edit_options.h"
 
 #include <errno.h>
-#include <string.h>
 
 #include <glib.h>
 
-#include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/size.h"
 #include "kemarictl/vm/on_poweroff.h"
 
@@ -23,13 +23,14 @@ const struct kmr_ctl_option kmr_ctl_edit_options[] = {
     { "--vcpus", "COUNT", "Set the number of vCPUs", false },
     { "--on-poweroff", "ACTION",
       "After its own shutdown: restart, or destroy (stay off)", false },
+    { "--force", NULL, "Accept an implausibly small memory size", false },
     { 0 },
 };
 
 bool kmr_ctl_edit_options_given(const struct kmr_ctl_args *args)
 {
     for (const struct kmr_ctl_option *o = kmr_ctl_edit_options; o->name; o++) {
-        if (kmr_ctl_command_value(args, o->name)) {
+        if (o->value && kmr_ctl_command_value(args, o->name)) {
             return true;
         }
     }
@@ -46,7 +47,7 @@ static kmr_err refuse(const char *option, const char *obstacle)
 
 static void set_number(xmlNode *node, const char *attribute, uint64_t number)
 {
-    g_autofree char *text = g_strdup_printf("%" G_GUINT64_FORMAT, number);
+    const char *text = kmr_ctl_text("%" G_GUINT64_FORMAT, number);
 
     if (node && attribute) {
         kmr_xml_set(node, attribute, text);
@@ -142,9 +143,8 @@ static kmr_err set_memory(xmlNode *root, const char *text)
 
 static uint64_t factor(const xmlNode *topology, const char *attribute)
 {
-    char text[16];
+    const char *text = kmr_ctl_xml_str(topology, "@%s", attribute);
 
-    kmr_xml_prop(topology, attribute, text, sizeof(text));
     return CLAMP(g_ascii_strtoull(text, NULL, 10), 1, VCPUS_MAX);
 }
 
@@ -201,9 +201,7 @@ static kmr_err set_vcpus(xmlNode *root, const char *text)
     set_number(kmr_xml_ensure_child(root, "vcpu"), NULL, count);
     kmr_xml_drop_all(root, "vcpu/@current");
     if (cell) {
-        g_autofree char *range = g_strdup_printf("0-%u", (unsigned)count - 1);
-
-        kmr_xml_set(cell, "cpus", range);
+        kmr_xml_set(cell, "cpus", kmr_ctl_text("0-%u", (unsigned)count - 1));
     }
     return 0;
 }
@@ -214,22 +212,21 @@ kmr_err kmr_ctl_edit_options_apply(const struct kmr_ctl_args *args,
     const char *memory = kmr_ctl_command_value(args, "--memory");
     const char *vcpus = kmr_ctl_command_value(args, "--vcpus");
     const char *action = kmr_ctl_command_value(args, "--on-poweroff");
-    g_autoptr(xmlDoc) doc = kmr_xml_parse(xml, strlen(xml));
-    xmlNode *root = xmlDocGetRootElement(doc);
-    int err;
+    struct kmr_ctl_domain *domain = kmr_ctl_domain_try(xml);
 
-    if (!root) {
+    if (!domain) {
         return refuse("an option", "invalid XML");
     }
-    err = memory ? set_memory(root, memory) : 0;
-    if (!err && vcpus) {
-        err = set_vcpus(root, vcpus);
+    if (memory) {
+        TRY(set_memory(domain->root, memory));
     }
-    if (!err && action && !kmr_ctl_on_poweroff_set(root, action)) {
-        err = kmr_ctl_fail(-EINVAL, "--on-poweroff must be restart or destroy");
+    if (vcpus) {
+        TRY(set_vcpus(domain->root, vcpus));
     }
-    if (!err && !(*ret_xml = kmr_edit_serialize(doc))) {
-        err = kmr_ctl_fail(-ENOMEM, "out of memory");
+    if (action && !kmr_ctl_on_poweroff_set(domain->root, action)) {
+        return kmr_ctl_fail(-EINVAL,
+                            "--on-poweroff must be restart or destroy");
     }
-    return err;
+    *ret_xml = kmr_edit_serialize(domain->root->doc);
+    return *ret_xml ? 0 : kmr_ctl_fail(-ENOMEM, "out of memory");
 }

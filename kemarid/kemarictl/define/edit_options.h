@@ -9,7 +9,7 @@
 
 extern const struct kmr_ctl_option kmr_ctl_edit_options[];
 
-/* Returns true if `args` has one of them. */
+/* Returns true if `args` has one that changes the domain. */
 bool kmr_ctl_edit_options_given(const struct kmr_ctl_args *args);
 
 /*

@@ -7,23 +7,59 @@
 
 #include <errno.h>
 
-#include "kemarictl/define/definition_conflict.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/nodes.h"
 
+#define PLAUSIBLE_MIN_BYTES (16u << 20)
+#define PLAUSIBLE_SHRINK_FACTOR 8
+
+static const struct kmr_ctl_domain *domain_of(
+    const struct kmr_ctl_definition *definition)
+{
+    return definition ? kmr_ctl_domain_try(definition->xml) : NULL;
+}
+
+/* The balloon takes what exceeds <currentMemory>. Returns 0 if unknown. */
+static uint64_t usable_bytes(const struct kmr_ctl_domain *domain)
+{
+    if (!domain) {
+        return 0;
+    }
+    const xmlNode *current = kmr_xml_child(domain->root, "currentMemory");
+    uint64_t bytes = current ? kmr_domxml_size_bytes(current) : 0;
+
+    return bytes ? MIN(bytes, domain->memory_bytes) : domain->memory_bytes;
+}
+
+kmr_err kmr_ctl_host_memory_check_typo(const struct kmr_ctl_definition *old,
+                                       const struct kmr_ctl_definition *new)
+{
+    uint64_t before = usable_bytes(domain_of(old));
+    uint64_t after = usable_bytes(domain_of(new));
+
+    if ((before > 0 && after >= before) ||
+        after >= MAX(PLAUSIBLE_MIN_BYTES, before / PLAUSIBLE_SHRINK_FACTOR)) {
+        return 0;
+    }
+    return kmr_ctl_fail(
+        -EINVAL,
+        "%s would have only %g MiB of memory, and may not boot; correct the size or its unit, or add --force",
+        new->vm, (double)after / (1 << 20));
+}
+
 /* Huge pages have a pool of their own, without which QEMU does not start. */
 static uint32_t normal_mib(const struct kmr_ctl_definition *definition)
 {
-    struct kmr_domxml *dom =
-        definition ? kmr_ctl_definition_conflict_parse(definition) : NULL;
-    uint64_t bytes = dom && !kmr_domxml_has_huge_pages(dom)
-                         ? kmr_domxml_memory_bytes(dom)
-                         : 0;
+    const struct kmr_ctl_domain *domain = domain_of(definition);
 
-    kmr_domxml_free(dom);
-    return (uint32_t)MIN(bytes >> 20, INT32_MAX);
+    if (!domain || kmr_domxml_has_huge_pages(domain->dom)) {
+        return 0;
+    }
+    return (uint32_t)MIN(domain->memory_bytes >> 20, INT32_MAX);
 }
 
 static long long demand_mib(const char *vm, uint32_t guest_mib)

@@ -13,4 +13,11 @@
 kmr_err kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
                                   const struct kmr_ctl_definition *new);
 
+/*
+ * Refuses a `new` definition whose guest would have so little memory that it is
+ * probably a wrong unit, unless the optional `old` one has no more.
+ */
+kmr_err kmr_ctl_host_memory_check_typo(const struct kmr_ctl_definition *old,
+                                       const struct kmr_ctl_definition *new);
+
 #endif
