@@ -9,7 +9,9 @@
 
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 
 #define TIMEOUT_MS 60000u
 
@@ -35,17 +37,14 @@ static const struct {
       "on_reboot | on_poweroff | metadata | *[local-name()='commandline']" },
 };
 
-static kmr_err read_xml(const char *vm, const char *option, xmlDoc **ret_doc)
+static kmr_err read_domain(const char *vm, const char *option,
+                           struct kmr_ctl_domain **ret_domain)
 {
     g_autofree char *xml = NULL;
-    int err =
-        kmr_ctl_program_virsh(KMR_ARGV("dumpxml", "--migratable", vm, option),
-                              NULL, TIMEOUT_MS, &xml);
 
-    if (!err) {
-        *ret_doc = kmr_xml_parse(xml, strlen(xml));
-    }
-    return err;
+    TRY(kmr_ctl_program_virsh(KMR_ARGV("dumpxml", "--migratable", vm, option),
+                              NULL, TIMEOUT_MS, &xml));
+    return kmr_ctl_domain_parse(xml, "libvirt's XML", ret_domain);
 }
 
 static void drop_choices(xmlNode *live, xmlNode *next)
@@ -59,21 +58,20 @@ static void drop_choices(xmlNode *live, xmlNode *next)
     }
 }
 
-/* Returns a line for each device and each other part, which it removes. */
-static GPtrArray *take_parts(xmlDoc *doc)
+/* Returns a line for each device and each other part that counts. */
+static GPtrArray *list_parts(xmlNode *root)
 {
     GPtrArray *list = g_ptr_array_new_with_free_func(g_free);
-    xmlNode *root = xmlDocGetRootElement(doc), *part;
+
 
     kmr_xml_drop_all(root, ignored);
     kmr_xml_drop_all(root, "//@passwd | //cookies | features[not(*)]");
-    while ((part = kmr_xml_find(root, "*[not(self::devices)] | devices/*"))) {
+    KMR_XML_EACH(part, root, "*[not(self::devices)] | devices/*") {
         xmlBuffer *buffer = xmlBufferCreate();
 
-        xmlNodeDump(buffer, doc, part, 0, 0);
+        xmlNodeDump(buffer, root->doc, part, 0, 0);
         g_ptr_array_add(list, g_strdup((const char *)xmlBufferContent(buffer)));
         xmlBufferFree(buffer);
-        kmr_xml_drop(part);
     }
     return list;
 }
@@ -93,16 +91,15 @@ static void add_missing(GString *text, char sign, const GPtrArray *list,
 kmr_err kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op)
 {
     const char *vm = op->vm.name;
-    g_autoptr(xmlDoc) live_xml = NULL, next_xml = NULL;
+    struct kmr_ctl_domain *running = NULL, *defined = NULL;
     g_autoptr(GPtrArray) live = NULL, next = NULL;
     g_autoptr(GString) text = g_string_new(NULL);
 
-    TRY(read_xml(vm, NULL, &live_xml));
-    TRY(read_xml(vm, "--inactive", &next_xml));
-    drop_choices(xmlDocGetRootElement(live_xml),
-                 xmlDocGetRootElement(next_xml));
-    live = take_parts(live_xml);
-    next = take_parts(next_xml);
+    TRY(read_domain(vm, NULL, &running));
+    TRY(read_domain(vm, "--inactive", &defined));
+    drop_choices(running->root, defined->root);
+    live = list_parts(running->root);
+    next = list_parts(defined->root);
     add_missing(text, '-', live, next);
     add_missing(text, '+', next, live);
     if (text->len == 0) {

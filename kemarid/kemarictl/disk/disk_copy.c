@@ -121,8 +121,7 @@ static struct extent first_extent(const struct side *side, const char *context,
 static kmr_err open_side(struct side *side, bool writable)
 {
     const struct kmr_ctl_chain *chain = side->disk->chain;
-    int64_t bytes;
-    int fd = -1, err;
+    int fd = -1;
 
     side->nbd = nbd_create();
     if (!side->nbd ||
@@ -132,13 +131,14 @@ static kmr_err open_side(struct side *side, bool writable)
     /* With direct I/O, a file may end within a block. QEMU pads a request. */
     nbd_set_strict_mode(side->nbd, nbd_get_strict_mode(side->nbd) &
                                        ~(uint32_t)LIBNBD_STRICT_ALIGN);
-    if (chain &&
-        (err = kmr_ctl_image_tool_serve(chain, writable, &side->server, &fd))) {
-        return err;
+    if (chain) {
+        TRY(kmr_ctl_image_tool_serve(chain, writable, &side->server, &fd));
     }
-    if ((chain ? nbd_connect_socket(side->nbd, fd) : connect_export(side)) <
-            0 ||
-        (bytes = nbd_get_size(side->nbd)) < 0) {
+    int connected =
+        chain ? nbd_connect_socket(side->nbd, fd) : connect_export(side);
+    int64_t bytes = connected < 0 ? -1 : nbd_get_size(side->nbd);
+
+    if (bytes < 0) {
         return fail(side, "open");
     }
     side->bytes = (uint64_t)bytes;
@@ -275,11 +275,11 @@ static kmr_err copy_next(struct side *from, struct side *to,
 {
     uint64_t offset = progress->offset, end;
     size_t bytes;
-    int err = seek(from, &from->dirty, offset);
 
-    if (err || !(from->dirty.flags & STATE_DIRTY)) {
+    TRY(seek(from, &from->dirty, offset));
+    if (!(from->dirty.flags & STATE_DIRTY)) {
         progress->offset = from->dirty.end;
-        return err;
+        return 0;
     }
     TRY(seek(from, &from->allocation, offset));
     TRY(seek(from, &from->confirmation, offset));
@@ -304,23 +304,22 @@ static kmr_err copy_ranges(struct side *from, struct side *to,
 {
     const GArray *only = from->disk->ranges;
     const struct kmr_ctl_disk_range whole = { 0, MAX(from->bytes, to->bytes) };
-    int err = 0;
 
-    for (unsigned i = 0; !err && i < (only ? only->len : 1); i++) {
+    for (unsigned i = 0; i < (only ? only->len : 1); i++) {
         struct kmr_ctl_disk_range range =
             only ? g_array_index(only, struct kmr_ctl_disk_range, i) : whole;
 
         progress->offset = range.start;
         progress->limit = MIN(range.end, whole.end);
-        while (!err && progress->offset < progress->limit) {
+        while (progress->offset < progress->limit) {
             if (progress->offset >= from->bytes) {
                 pad(from, to->bytes);
             }
             kmr_ctl_progress_bytes(label, progress->offset, whole.end);
-            err = copy_next(from, to, progress);
+            TRY(copy_next(from, to, progress));
         }
     }
-    return err;
+    return 0;
 }
 
 kmr_err kmr_ctl_disk_copy(const struct kmr_ctl_copy_end *source,
@@ -343,12 +342,9 @@ kmr_err kmr_ctl_disk_copy_noting(const struct kmr_ctl_copy_end *source,
     SIDE_AUTO struct side from = { .disk = source };
     SIDE_AUTO struct side to = { .disk = &result };
     struct progress progress = { .differences = ranges };
-    int err = open_side(&from, false);
 
-    err = err ? err : open_side(&to, true);
-    if (err) {
-        return err;
-    }
+    TRY(open_side(&from, false));
+    TRY(open_side(&to, true));
     TRY(copy_ranges(&from, &to, label, &progress));
     if (nbd_flush(to.nbd, 0) < 0) {
         return fail(&to, "flush");
@@ -365,52 +361,51 @@ kmr_err kmr_ctl_disk_copy_size(const struct kmr_ctl_copy_end *disk,
                                uint64_t *ret_bytes)
 {
     SIDE_AUTO struct side side = { .disk = disk };
-    int err = open_side(&side, false);
 
-    if (!err) {
-        *ret_bytes = side.bytes;
-    }
-    return err;
+    TRY(open_side(&side, false));
+    *ret_bytes = side.bytes;
+    return 0;
 }
 
 kmr_err kmr_ctl_disk_copy_read(const struct kmr_ctl_copy_end *disk,
                                uint32_t bytes, void *ret_data)
 {
     SIDE_AUTO struct side side = { .disk = disk };
-    int err = open_side(&side, false);
 
-    if (!err && nbd_pread(side.nbd, ret_data, bytes, 0, 0) < 0) {
-        return fail(&side, "read");
-    }
-    return err;
+    TRY(open_side(&side, false));
+    return nbd_pread(side.nbd, ret_data, bytes, 0, 0) < 0 ? fail(&side, "read")
+                                                          : 0;
 }
 
 kmr_err kmr_ctl_disk_copy_zero(const struct kmr_ctl_copy_end *disk,
                                uint32_t bytes)
 {
     SIDE_AUTO struct side side = { .disk = disk };
-    int err = open_side(&side, true);
 
-    if (!err &&
-        (nbd_zero(side.nbd, bytes, 0, 0) < 0 || nbd_flush(side.nbd, 0) < 0)) {
+    TRY(open_side(&side, true));
+    if (nbd_zero(side.nbd, bytes, 0, 0) < 0 || nbd_flush(side.nbd, 0) < 0) {
         return fail(&side, "write");
     }
-    return err;
+    return 0;
 }
 
 kmr_err kmr_ctl_disk_copy_nvram(const char *source, int target_fd)
 {
     g_autofree char *data = g_malloc(NVRAM_MAX_BYTES);
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(source, O_RDONLY | O_NONBLOCK);
-    ssize_t bytes = fd < 0 ? 0 : read(fd, data, NVRAM_MAX_BYTES);
-    int err = bytes < 0                  ? -errno
-              : bytes == NVRAM_MAX_BYTES ? -EFBIG
-                                         : MIN(fd, 0);
 
-    errno = ENOSPC; /* A short write sets none. */
-    if (!err && (write(target_fd, data, (size_t)bytes) != bytes ||
-                 fsync(target_fd) != 0)) {
-        err = -errno;
+    if (fd < 0) {
+        return kmr_ctl_error_file("copy", source, fd);
     }
-    return err ? kmr_ctl_error_file("copy", source, err) : 0;
+    ssize_t bytes = read(fd, data, NVRAM_MAX_BYTES);
+
+    if (bytes < 0 || bytes == NVRAM_MAX_BYTES) {
+        return kmr_ctl_error_file("copy", source, bytes < 0 ? -errno : -EFBIG);
+    }
+    errno = ENOSPC; /* A short write sets none. */
+    if (write(target_fd, data, (size_t)bytes) != bytes ||
+        fsync(target_fd) != 0) {
+        return kmr_ctl_error_file("copy", source, -errno);
+    }
+    return 0;
 }

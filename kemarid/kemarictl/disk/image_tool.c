@@ -89,10 +89,11 @@ static json_t *add_image(struct call *call, const struct kmr_ctl_chain *image,
                               ? g_uri_parse(image->name, G_URI_FLAGS_NONE, NULL)
                               : NULL;
     int number = call->count;
-    int fd = number == G_N_ELEMENTS(call->fds) ? -EMFILE
-             : uri                             ? connect_to(uri)
-                                               : reopen(image->fd, flags);
+    int fd = -EMFILE;
 
+    if (number < (int)G_N_ELEMENTS(call->fds)) {
+        fd = uri ? connect_to(uri) : reopen(image->fd, flags);
+    }
     if (fd < 0) {
         (void)kmr_ctl_error_file("open", image->name, fd);
         return NULL;
@@ -138,7 +139,8 @@ static kmr_err add_chain(struct call *call, const struct kmr_ctl_chain *chain,
                         NULL);
         return 0;
     }
-    if (!(options = add_layers(call, chain, mode))) {
+    options = add_layers(call, chain, mode);
+    if (!options) {
         return -EIO;
     }
     text = json_dumps(options, JSON_COMPACT);
@@ -151,16 +153,18 @@ static kmr_err add_chain(struct call *call, const struct kmr_ctl_chain *chain,
 static kmr_err start(struct call *call, const char *const *argv,
                      struct kmr_ctl_image_tool *ret_tool)
 {
-    pid_t pid;
-
     /* These files take the outputs, and stand in for unused descriptors. */
     for (int i = 0; i < KMR_CTL_SANDBOX_IMAGES; i++) {
-        if (call->fds[i] < 0 &&
-            (call->fds[i] = memfd_create(argv[0], MFD_CLOEXEC)) < 0) {
+        if (call->fds[i] < 0) {
+            call->fds[i] = memfd_create(argv[0], MFD_CLOEXEC);
+        }
+        if (call->fds[i] < 0) {
             return kmr_ctl_error_file("run", argv[0], -errno);
         }
     }
-    if ((pid = kmr_ctl_sandbox_start(argv, call->fds, call->count)) < 0) {
+    pid_t pid = kmr_ctl_sandbox_start(argv, call->fds, call->count);
+
+    if (pid < 0) {
         return kmr_ctl_error_file("run", argv[0], pid);
     }
     *ret_tool = (struct kmr_ctl_image_tool){
@@ -204,18 +208,18 @@ kmr_err kmr_ctl_image_tool_finish(struct kmr_ctl_image_tool *tool)
     }
     /* A message that quotes the chain's options is too long to read. */
     options_end = strstr(text, "}': ");
+    const char *reason = options_end ? strchr(options_end, ' ') + 1 : text;
+
     return kmr_ctl_fail(-EIO, "%s has failed: %s", tool->program,
-                        options_end ? strchr(options_end, ' ') + 1
-                        : *text     ? text
-                                    : "it gave no reason");
+                        *reason ? reason : "it gave no reason");
 }
 
 static kmr_err run(struct call *call, const char *const *argv)
 {
     struct kmr_ctl_image_tool tool = { 0 };
-    int err = start(call, argv, &tool);
 
-    return err ? err : kmr_ctl_image_tool_finish(&tool);
+    TRY(start(call, argv, &tool));
+    return kmr_ctl_image_tool_finish(&tool);
 }
 
 /* This command takes only a plain name. With -u, it reads no old header. */
@@ -244,11 +248,10 @@ kmr_err kmr_ctl_image_tool_resize(const struct kmr_ctl_chain *chain,
 {
     CALL_AUTO struct call call = CALL_INIT;
     g_autofree char *size = g_strdup_printf("%" PRIu64, bytes);
-    int err = add_chain(&call, chain, O_RDWR);
 
-    return err ? err
-               : run(&call, KMR_ARGV("qemu-img", "resize", "-f", chain->format,
-                                     call.name, size));
+    TRY(add_chain(&call, chain, O_RDWR));
+    return run(&call, KMR_ARGV("qemu-img", "resize", "-f", chain->format,
+                               call.name, size));
 }
 
 kmr_err kmr_ctl_image_tool_check(const struct kmr_ctl_chain *chain)
@@ -312,10 +315,11 @@ kmr_err kmr_ctl_image_tool_serve(const struct kmr_ctl_chain *chain,
 {
     CALL_AUTO struct call call = CALL_INIT;
     KMR_CTL_FD_AUTO int client = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    int listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0), err;
+    int listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    int err = connect_privately(listener, client);
 
     call.fds[KMR_CTL_SANDBOX_LISTENER] = listener;
-    if ((err = connect_privately(listener, client))) {
+    if (err) {
         return kmr_ctl_error_file("create a socket in", "/run", err);
     }
     TRY(add_chain(&call, chain, writable ? O_RDWR : O_RDONLY));

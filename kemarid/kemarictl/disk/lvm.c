@@ -105,17 +105,14 @@ kmr_err kmr_ctl_lvm_find(const char *path,
         g_strdup_printf("lv_path=\"%s\" || lv_dm_path=\"%s\"", path, path);
     struct kmr_ctl_lvm_volume volume;
     json_auto_t *row = NULL;
-    int err =
-        report("lvs", "vg_name,lv_name,pool_lv,lv_size,data_percent,segtype",
-               select, &row);
-    bool thin = kmr_ctl_json_is(row, "segtype", "thin");
 
-    if (err || !row) {
-        if (err) {
-            return err;
-        }
+    TRY(report("lvs", "vg_name,lv_name,pool_lv,lv_size,data_percent,segtype",
+               select, &row));
+    if (!row) {
         return -ENODEV;
     }
+    bool thin = kmr_ctl_json_is(row, "segtype", "thin");
+
     g_strlcpy(volume.group, kmr_ctl_json_str(row, "vg_name"),
               sizeof(volume.group));
     g_strlcpy(volume.name, kmr_ctl_json_str(row, "lv_name"),
@@ -242,18 +239,17 @@ kmr_err kmr_ctl_lvm_reserve(const struct kmr_ctl_lvm_volume *volume,
         g_strdup_printf(RESERVATION, volume->group, volume->name);
     g_autofree char *size = g_strdup_printf("%" PRIu64 "b", bytes);
     uint64_t reserved = kmr_ctl_lvm_reserved(volume);
-    int err = 0;
 
     if (reserved != bytes && reserved > 0) {
-        err = lvm(KMR_ARGV("lvremove", "--yes", path), NULL);
+        TRY(lvm(KMR_ARGV("lvremove", "--yes", path), NULL));
     }
-    if (reserved != bytes && bytes > 0 && !err) {
-        err = lvm(KMR_ARGV("lvcreate", "--yes", "--activate=n", "--zero=n",
-                           "--setactivationskip=y", "--size", size, "--name",
-                           strrchr(path, '/') + 1, volume->group),
-                  NULL);
+    if (reserved == bytes || bytes == 0) {
+        return 0;
     }
-    return err;
+    return lvm(KMR_ARGV("lvcreate", "--yes", "--activate=n", "--zero=n",
+                        "--setactivationskip=y", "--size", size, "--name",
+                        strrchr(path, '/') + 1, volume->group),
+               NULL);
 }
 
 kmr_err kmr_ctl_lvm_extend(const char *path, uint64_t bytes)
@@ -274,12 +270,13 @@ kmr_err kmr_ctl_lvm_check_snapshots(const struct kmr_ctl_lvm_volume *volume)
         g_strdup_printf("vg_name=\"%s\" && origin=\"%s\" && segtype!=thin",
                         volume->group, volume->name);
     json_auto_t *row = NULL;
-    int err = report("lvs", "lv_name", select, &row);
 
-    return err || !row ? err
-                       : kmr_ctl_fail(-EBUSY, "/dev/%s/%s has the snapshot %s",
-                                      volume->group, volume->name,
-                                      kmr_ctl_json_str(row, "lv_name"));
+    TRY(report("lvs", "lv_name", select, &row));
+    if (!row) {
+        return 0;
+    }
+    return kmr_ctl_fail(-EBUSY, "/dev/%s/%s has the snapshot %s", volume->group,
+                        volume->name, kmr_ctl_json_str(row, "lv_name"));
 }
 
 kmr_err kmr_ctl_lvm_remove(const char *path)
@@ -288,10 +285,11 @@ kmr_err kmr_ctl_lvm_remove(const char *path)
     g_autofree char *name = NULL;
     int err = kmr_ctl_lvm_find(path, &volume);
 
-    if (err || (err = kmr_ctl_lvm_check_snapshots(&volume)) ||
-        (err = kmr_ctl_lvm_reserve(&volume, 0))) {
+    if (err) {
         return err == -ENODEV ? 0 : err;
     }
+    TRY(kmr_ctl_lvm_check_snapshots(&volume));
+    TRY(kmr_ctl_lvm_reserve(&volume, 0));
     name = g_strdup_printf("%s/%s", volume.group, volume.name);
     return lvm(KMR_ARGV("lvremove", "--yes", name), NULL);
 }

@@ -69,8 +69,11 @@ static int read_once(int fd, char **ret_image)
     g_autofree guint8 *data = g_malloc(KMR_CTL_NVRAM_MAX_BYTES + 1);
     ssize_t bytes = pread(fd, data, KMR_CTL_NVRAM_MAX_BYTES + 1, 0);
 
-    if (bytes <= 0 || bytes > KMR_CTL_NVRAM_MAX_BYTES) {
-        return bytes < 0 ? -errno : bytes == 0 ? -ENOENT : -EFBIG;
+    if (bytes < 0) {
+        return -errno;
+    }
+    if (bytes == 0 || bytes > KMR_CTL_NVRAM_MAX_BYTES) {
+        return bytes == 0 ? -ENOENT : -EFBIG;
     }
     *ret_image = encode(data, (size_t)bytes);
     return 0;
@@ -86,7 +89,8 @@ kmr_err kmr_ctl_nvram_file_read(const char *path, char **ret_image)
     for (int i = 0; !err && i < READS_MAX; i++) {
         g_autofree char *image = NULL;
 
-        if (!(err = read_once(fd, &image)) && g_strcmp0(image, last) == 0) {
+        err = read_once(fd, &image);
+        if (!err && g_strcmp0(image, last) == 0) {
             /* A boot prefers the file, so it must not fall behind a copy. */
             if (fdatasync(fd) != 0 && errno != EINVAL && errno != EROFS) {
                 return kmr_ctl_error_file("flush", path, -errno);
@@ -118,14 +122,17 @@ static int replace(int directory, const char *name, const GByteArray *data)
         return -errno;
     }
     errno = ENOSPC; /* A short write sets none. */
-    return write(fd, data->data, data->len) == (ssize_t)data->len &&
-                   (geteuid() != 0 ||
-                    fchown(fd, old.st_uid, old.st_gid) == 0) &&
-                   fsync(fd) == 0 &&
-                   renameat(directory, temporary, directory, name) == 0 &&
-                   fsync(directory) == 0
-               ? 0
-               : -errno;
+    if (write(fd, data->data, data->len) != (ssize_t)data->len) {
+        return -errno;
+    }
+    if (geteuid() == 0 && fchown(fd, old.st_uid, old.st_gid) != 0) {
+        return -errno;
+    }
+    if (fsync(fd) != 0 ||
+        renameat(directory, temporary, directory, name) != 0) {
+        return -errno;
+    }
+    return fsync(directory) == 0 ? 0 : -errno;
 }
 
 kmr_err kmr_ctl_nvram_file_write(const char *path, const char *image)
@@ -135,10 +142,11 @@ kmr_err kmr_ctl_nvram_file_write(const char *path, const char *image)
     g_autoptr(GByteArray) data = decode(image);
     KMR_CTL_FD_AUTO int directory =
         kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
-    int err = directory < 0 ? directory
-              : data->len > KMR_CTL_NVRAM_MAX_BYTES
-                  ? -EFBIG
-                  : replace(directory, name, data);
+
+    if (data->len > KMR_CTL_NVRAM_MAX_BYTES) {
+        return kmr_ctl_error_file("write", path, -EFBIG);
+    }
+    int err = directory < 0 ? directory : replace(directory, name, data);
 
     return err ? kmr_ctl_error_file("write", path, err) : 0;
 }

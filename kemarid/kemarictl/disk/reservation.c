@@ -42,9 +42,9 @@ bool kmr_ctl_reservation_has_multipath_key(const char *disk)
 kmr_err kmr_ctl_reservation_run(const char *action, const char *xml)
 {
     g_auto(GStrv) disks = NULL;
-    int err = kmr_ctl_reservation_disks(xml, &disks);
 
-    for (char **disk = disks; !err && *disk; disk++) {
+    TRY(kmr_ctl_reservation_disks(xml, &disks));
+    for (char **disk = disks; *disk; disk++) {
         if (strcmp(action, "show") == 0 &&
             kmr_ctl_reservation_has_multipath_key(*disk)) {
             return kmr_ctl_fail(-EBUSY,
@@ -56,5 +56,5 @@ kmr_err kmr_ctl_reservation_run(const char *action, const char *xml)
             return -EIO;
         }
     }
-    return err;
+    return 0;
 }

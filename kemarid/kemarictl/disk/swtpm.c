@@ -13,6 +13,8 @@
 #include "common/safepath.h"
 #include "hypervisor/domxml_tpm.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/scratch.h"
 
 #define STATE_FILE KMR_SWTPM_DIR "/%s/tpm2/tpm2-00.permall"
 #define SPARE_FILE KMR_SWTPM_DIR "/%s.kemari-spare"
@@ -25,17 +27,18 @@
 static kmr_err read_file(const char *path, GBytes **ret_state)
 {
     g_autofree char *data = g_malloc(STATE_MAX_BYTES);
-    int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
-    ssize_t len = fd < 0 ? 0 : read(fd, data, STATE_MAX_BYTES);
-    int err = len < 0 ? -errno : MIN(fd, 0);
+    KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
 
-    if (fd >= 0) {
-        close(fd);
+    if (fd == -ENOENT) {
+        *ret_state = NULL;
+        return 0;
     }
-    if (err && err != -ENOENT) {
-        return kmr_ctl_fail(err, "cannot read %s: %s", path, strerror(-err));
+    ssize_t len = fd < 0 ? -1 : read(fd, data, STATE_MAX_BYTES);
+
+    if (len < 0) {
+        return kmr_ctl_error_file("read", path, fd < 0 ? fd : -errno);
     }
-    *ret_state = err ? NULL : g_bytes_new(data, (size_t)len);
+    *ret_state = g_bytes_new(data, (size_t)len);
     return 0;
 }
 
@@ -63,48 +66,40 @@ static kmr_err write_file(const char *path, GBytes *state)
         *strrchr(name, '/') = '\0';
         err = kmr_file_sync(name);
     }
-    return err ? kmr_ctl_fail(err, "cannot flush %s: %s", name, strerror(-err))
-               : 0;
+    return err ? kmr_ctl_error_file("flush", name, err) : 0;
 }
 
 kmr_err kmr_ctl_swtpm_read(const char *uuid, GBytes **ret_state)
 {
-    g_autofree char *path = g_strdup_printf(STATE_FILE, uuid);
-    g_autofree char *spare = g_strdup_printf(SPARE_FILE, uuid);
-    int err = read_file(path, ret_state);
-
-    return err || *ret_state ? err : read_file(spare, ret_state);
+    TRY(read_file(kmr_ctl_text(STATE_FILE, uuid), ret_state));
+    return *ret_state ? 0
+                      : read_file(kmr_ctl_text(SPARE_FILE, uuid), ret_state);
 }
 
 kmr_err kmr_ctl_swtpm_write(const char *uuid, GBytes *state)
 {
-    g_autofree char *path = g_strdup_printf(STATE_FILE, uuid);
-
-    return write_file(path, state);
+    return write_file(kmr_ctl_text(STATE_FILE, uuid), state);
 }
 
 kmr_err kmr_ctl_swtpm_make_spare(const char *uuid)
 {
-    g_autofree char *spare = g_strdup_printf(SPARE_FILE, uuid);
     g_autoptr(GBytes) state = NULL;
-    int err = kmr_ctl_swtpm_read(uuid, &state);
 
-    return state ? write_file(spare, state) : err;
+    TRY(kmr_ctl_swtpm_read(uuid, &state));
+    return state ? write_file(kmr_ctl_text(SPARE_FILE, uuid), state) : 0;
 }
 
 kmr_err kmr_ctl_swtpm_recover(const char *uuid)
 {
     g_autoptr(GBytes) state = NULL;
-    int err = kmr_ctl_swtpm_read(uuid, &state);
 
-    return state ? kmr_ctl_swtpm_write(uuid, state) : err;
+    TRY(kmr_ctl_swtpm_read(uuid, &state));
+    return state ? kmr_ctl_swtpm_write(uuid, state) : 0;
 }
 
 void kmr_ctl_swtpm_remove_spare(const char *uuid)
 {
-    g_autofree char *spare = g_strdup_printf(SPARE_FILE, uuid);
-
-    unlink(spare);
+    unlink(kmr_ctl_text(SPARE_FILE, uuid));
 }
 
 /* A mark is IN_USE and the VM's name, or the digest of the file at a stop. */
@@ -126,9 +121,7 @@ static kmr_err write_mark(const char *uuid, const char *mark)
 
 kmr_err kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm)
 {
-    g_autofree char *in_use = g_strconcat(IN_USE, vm, NULL);
-
-    return write_mark(uuid, in_use);
+    return write_mark(uuid, kmr_ctl_text(IN_USE "%s", vm));
 }
 
 void kmr_ctl_swtpm_end_cache(const char *vm)
@@ -161,26 +154,26 @@ kmr_err kmr_ctl_swtpm_remove_mark(const char *uuid)
 
 kmr_err kmr_ctl_swtpm_keep_original(const char *uuid)
 {
-    g_autofree char *mark = read_mark(uuid), *digest = NULL, *kept = NULL;
+    g_autofree char *mark = read_mark(uuid);
     g_autoptr(GBytes) state = NULL;
-    int err =
-        g_str_has_prefix(mark, IN_USE) ? 0 : kmr_ctl_swtpm_read(uuid, &state);
 
-    if (!state) {
-        return err;
+    if (!g_str_has_prefix(mark, IN_USE)) {
+        TRY(kmr_ctl_swtpm_read(uuid, &state));
     }
-    digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
-    if (strcmp(mark, digest) == 0) {
+    if (!state) {
         return 0;
     }
-    kept = g_strdup_printf(KEPT_FILE, uuid, digest);
-    err = write_file(kept, state);
-    if (!err) {
+    g_autofree char *digest =
+        g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
+    const char *kept = kmr_ctl_text(KEPT_FILE, uuid, digest);
+
+    if (strcmp(mark, digest) != 0) {
+        TRY(write_file(kept, state));
         printf("the TPM state image replaces the state that libvirt "
                "had on this node, which is kept in %s\n",
                kept);
     }
-    return err;
+    return 0;
 }
 
 /*
