@@ -21,6 +21,8 @@
 /* This namespace must never change, or VMs without a <uuid> get a new one. */
 #define NAME_UUID_NS "6b656d61-7269-5d00-8000-6e616d657300"
 
+#define LIVE_FACTOR 2 /* See KMR_DOMXML_DEVICES_MAX. */
+
 struct kmr_domxml {
     xmlDoc *doc;
     char *source;
@@ -133,6 +135,47 @@ static bool parse_uuid(const char *text, uuid_t uuid)
     return *text == '\0';
 }
 
+static unsigned long count_elements(xmlNode *node)
+{
+    unsigned long count = 1;
+
+    for (xmlNode *n = xmlFirstElementChild(node); n;
+         n = xmlNextElementSibling(n)) {
+        count += count_elements(n);
+    }
+    return count;
+}
+
+/* Much that Kemari and libvirt do with a domain takes quadratic time. */
+static int check_size(const struct kmr_domxml *dom, unsigned factor,
+                      struct kmr_domxml_error *error)
+{
+    xmlNode *root = xmlDocGetRootElement(dom->doc);
+    xmlNode *list = kmr_xml_child(root, "devices");
+    unsigned long devices = xmlChildElementCount(list);
+    unsigned long elements = count_elements(root);
+
+    if (devices > factor * KMR_DOMXML_DEVICES_MAX) {
+        fail(error, dom->source, kmr_xml_line(list),
+             "the domain has %lu devices, and the limit is %u", devices,
+             KMR_DOMXML_DEVICES_MAX);
+        return -E2BIG;
+    }
+    if (elements > factor * KMR_DOMXML_ELEMENTS_MAX) {
+        fail(error, dom->source, kmr_xml_line(root),
+             "the XML has %lu elements, and the limit is %u", elements,
+             KMR_DOMXML_ELEMENTS_MAX);
+        return -E2BIG;
+    }
+    return 0;
+}
+
+int kmr_domxml_check_limits(const struct kmr_domxml *dom,
+                            struct kmr_domxml_error *ret_error)
+{
+    return check_size(dom, 1, ret_error);
+}
+
 /* Validates the tree, and caches the values that the getters return. */
 static int validate(struct kmr_domxml *dom, struct kmr_domxml_error *error)
 {
@@ -205,7 +248,7 @@ static int validate(struct kmr_domxml *dom, struct kmr_domxml_error *error)
     }
     dom->emulator =
         kmr_xml_text(kmr_xml_child(kmr_xml_child(root, "devices"), "emulator"));
-    return 0;
+    return check_size(dom, LIVE_FACTOR, error);
 }
 
 /* Only the parser's first error is reported; later ones are consequences. */

@@ -21,6 +21,12 @@
 #define KMR_DOMXML_QEMU_NS "http://libvirt.org/schemas/domain/qemu/1.0"
 #define KMR_DOMXML_NIC_ALIAS "ua-kemari-net" /* the prefix of such aliases */
 #define KMR_DOMXML_TEXT_MAX (1u << 20)
+/*
+ * These limit a definition. The parser takes twice as much, which leaves room
+ * for what libvirt adds to a running domain.
+ */
+#define KMR_DOMXML_DEVICES_MAX 512u
+#define KMR_DOMXML_ELEMENTS_MAX 8192u
 #define KMR_DOMXML_LARGE_BYTES (4ull << 30) /* Such a QEMU exits slowly. */
 
 /* This directory caches the XML of each VM that is defined in the CIB. */
@@ -53,6 +59,13 @@ int kmr_domxml_read_file(const char *path, struct kmr_domxml **ret_dom,
 int kmr_domxml_read_text(const char *text, size_t len, const char *source,
                          struct kmr_domxml **ret_dom,
                          struct kmr_domxml_error *ret_error);
+
+/*
+ * Returns 0 if `dom` is within the limits of a definition, or else -E2BIG and a
+ * message.
+ */
+int kmr_domxml_check_limits(const struct kmr_domxml *dom,
+                            struct kmr_domxml_error *ret_error);
 
 /* Returns a domain with its own copy of the tree. */
 struct kmr_domxml *kmr_domxml_copy(const struct kmr_domxml *dom);

@@ -5,7 +5,6 @@ kemarictl_SOURCES = \
 	%D%/util/cleanup.c %D%/util/cleanup.h \
 	%D%/util/command.c %D%/util/command.h \
 	%D%/util/effect.c %D%/util/effect.h \
-	%D%/util/error.c %D%/util/error.h \
 	%D%/util/fd.h %D%/util/format.h \
 	%D%/util/free_space.c %D%/util/free_space.h \
 	%D%/util/interrupt.c %D%/util/interrupt.h \
@@ -15,7 +14,6 @@ kemarictl_SOURCES = \
 	%D%/util/progress.c %D%/util/progress.h \
 	%D%/util/reading.c %D%/util/reading.h \
 	%D%/util/root_dir.c %D%/util/root_dir.h \
-	%D%/util/scratch.c %D%/util/scratch.h \
 	%D%/util/settings.c %D%/util/settings.h \
 	%D%/util/size.c %D%/util/size.h \
 	%D%/util/terminal.c %D%/util/terminal.h \
@@ -27,9 +25,7 @@ kemarictl_SOURCES = \
 	%D%/disk/backup_store.c %D%/disk/backup_store.h \
 	%D%/disk/chain.c %D%/disk/chain.h \
 	%D%/disk/digest.c %D%/disk/digest.h \
-	%D%/disk/disk.c %D%/disk/disk.h \
 	%D%/disk/disk_copy.c %D%/disk/disk_copy.h \
-	%D%/disk/domain.c %D%/disk/domain.h \
 	%D%/disk/image_size.c %D%/disk/image_size.h \
 	%D%/disk/image_tool.c %D%/disk/image_tool.h \
 	%D%/disk/lvm.c %D%/disk/lvm.h \
@@ -237,11 +233,15 @@ CLEANFILES += %D%/write-report
 schemadir = $(pkgdatadir)
 dist_schema_DATA = %D%/kemarictl.schema.json
 
-# The domain checker is a library, so that its tests can link it.
+# The domain and its checker are a library, so that their tests can link it.
 check_libs = %D%/libkmrcheck.a
 noinst_LIBRARIES += %D%/libkmrcheck.a
 kemarid_kemarictl_libkmrcheck_a_CFLAGS = $(AM_CFLAGS)
 kemarid_kemarictl_libkmrcheck_a_SOURCES = \
+	%D%/disk/disk.c %D%/disk/disk.h \
+	%D%/disk/domain.c %D%/disk/domain.h \
+	%D%/util/error.c %D%/util/error.h \
+	%D%/util/scratch.c %D%/util/scratch.h \
 	%D%/check/boot_risk.c %D%/check/boot_risk.h \
 	%D%/check/context.c %D%/check/context.h \
 	%D%/check/device.c %D%/check/device.h \

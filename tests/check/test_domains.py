@@ -43,6 +43,22 @@ def test_import_names_risks_to_guest(sample, workdir):
         ("WARNING", risk) for risk in RISKS[sample]]
 
 
+@pytest.mark.parametrize("command", ["check", "import"])
+@pytest.mark.parametrize("parent, child, count, limit", [
+    ("devices", "<interface type='bridge'/>", 513, 512),
+    ("devices", "<interface type='bridge'/>", 30000, 512),
+    ("features", "<x/>", 200000, 8192),
+], ids=["one_too_many", "nics", "features"])
+def test_huge_domain_is_refused_at_once(command, parent, child, count, limit,
+                                        workdir):
+    path = workdir / "big.xml"
+    path.write_text("<domain type='qemu'><name>big</name><memory>65536</memory>"
+                    f"<{parent}>{child * count}</{parent}></domain>")
+    options = [f"--output={workdir}/vm.xml"] if command == "import" else []
+    output = kemarictl(command, path, *options, status=1)
+    assert f"and the limit is {limit}" in output and len(output) < 1000
+
+
 def test_finding_carries_its_edits(workdir):
     findings = Domain("13-qxl-as-dumped", workdir).check()["findings"]
     assert [each["edits"] for each in findings if each["line"] == 22] == [[

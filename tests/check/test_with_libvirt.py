@@ -4,6 +4,8 @@
 import functools
 import json
 import re
+from itertools import product
+from string import ascii_lowercase
 from xml.etree import ElementTree
 
 import pytest
@@ -185,6 +187,20 @@ def test_rejection_by_libvirt_has_a_line(kemarictl, workdir, old, new, line):
         " freePageReporting='on'", ""))
     assert (f"{path}:{line}: libvirt: the domain is rejected"
             in kemarictl("check", path, status=1))
+
+
+@pytest.mark.parametrize("count, text", [
+    (400, "would get the QEMU device"), (4000, "and the limit is 512")])
+def test_many_scsi_disks_are_refused(kemarictl, workdir, count, text):
+    disks = "".join(
+        f"<disk type='file'><source file='/{i}.img'/>"
+        f"<target dev='sd{''.join(name)}'/></disk>"
+        for i, name in zip(range(count), product(ascii_lowercase, repeat=3)))
+    path = workdir / "many.xml"
+    path.write_text(ORDINARY_DOMAIN.replace(
+        "</devices>",
+        f"<controller type='scsi' model='virtio-scsi'/>{disks}</devices>"))
+    assert text in kemarictl("check", path, status=1)
 
 
 def test_import_resolves_volume(on_host, kemarictl, workdir):

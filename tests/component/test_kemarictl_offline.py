@@ -137,8 +137,8 @@ def test_missing_domain_xml():
 
 
 def test_import_of_unnamed_domain(workdir):
-    (workdir / "vm.xml").write_text("<domain/>\n")
-    assert "is not a domain with a valid <name>" in kemarictl(
+    (workdir / "vm.xml").write_text("<domain type='kvm'/>\n")
+    assert "vm.xml:1: <domain> needs a <name>" in kemarictl(
         "import", workdir / "vm.xml", status=1)
 
 

@@ -50,6 +50,7 @@ unit_tests = \
 	tests/unit/test_crash \
 	tests/unit/test_devices \
 	tests/unit/test_udp_channel \
+	tests/unit/test_domain \
 	tests/unit/test_domxml \
 	tests/unit/test_dump_limit \
 	tests/unit/test_eventlog \
@@ -147,6 +148,7 @@ tests_unit_test_cpg_LDADD = $(io_test_libs)
 tests_unit_test_crash_LDADD = $(io_test_libs)
 tests_unit_test_devices_LDADD = $(io_test_libs)
 tests_unit_test_udp_channel_LDADD = $(io_test_libs)
+tests_unit_test_domain_LDADD = $(check_libs) $(io_test_libs)
 tests_unit_test_domxml_LDADD = $(io_test_libs)
 tests_unit_test_dump_limit_LDADD = $(io_test_libs)
 tests_unit_test_eventlog_LDADD = $(io_test_libs)

@@ -15,23 +15,13 @@
 #include "kemarictl/check/domain.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/util/scratch.h"
 #include "hypervisor/xmltree.h"
 #include "hypervisor/domxml.h"
 
 #define HEAD                                                                   \
     "<domain type='qemu'>\n<name>vm0</name>\n<memory unit='MiB'>64</memory>\n" \
     "<features><acpi/></features>\n"
-
-static struct kmr_domxml *parse(const char *text)
-{
-    struct kmr_domxml_error error = { 0 };
-    struct kmr_domxml *dom = NULL;
-
-    if (kmr_domxml_read_text(text, strlen(text), "f.xml", &dom, &error)) {
-        fail_msg("%s", error.text);
-    }
-    return dom;
-}
 
 static void assert_has(const char *text, const char *part)
 {
@@ -69,12 +59,13 @@ static unsigned collect(GPtrArray *list)
 
 static unsigned check(const char *text)
 {
-    struct kmr_domxml *dom = parse(text);
-    unsigned n;
+    KMR_CTL_SCRATCH_SCOPE;
+    struct kmr_ctl_domain *domain = NULL;
 
-    n = collect(kmr_check_domain_xml(dom));
-    kmr_domxml_free(dom);
-    return n;
+    if (kmr_ctl_domain_parse(text, "f.xml", &domain) != 0) {
+        fail_msg("%s", kmr_ctl_last_error());
+    }
+    return collect(kmr_check_domain_xml(domain));
 }
 
 /* Expects exactly one error for the device, with `label` and `part`. */

@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include <libxml/xpath.h>
+#include "kemarictl/util/scratch.h"
 
 static const struct {
     const char *xpath; /* nodes whose change is a risk */
@@ -35,21 +35,13 @@ static const struct {
 /* Returns the names and values of the selected nodes, for g_free(). */
 static char *select_text(xmlDoc *doc, const char *xpath)
 {
-    xmlXPathContext *context = xmlXPathNewContext(doc);
-    xmlXPathObject *found = xmlXPathEval(BAD_CAST xpath, context);
-    const xmlNodeSet *nodes = found ? found->nodesetval : NULL;
+    KMR_CTL_SCRATCH_SCOPE;
     GString *text = g_string_new("");
 
-    for (int i = 0; nodes && i < nodes->nodeNr; i++) {
-        char *value = (char *)xmlNodeGetContent(nodes->nodeTab[i]);
-
-        g_string_append_printf(text, "%s=%s\n",
-                               (const char *)nodes->nodeTab[i]->name,
-                               value ? g_strstrip(value) : "");
-        xmlFree(value);
+    KMR_XML_EACH(node, xmlDocGetRootElement(doc), "%s", xpath) {
+        g_string_append_printf(text, "%s=%s\n", node->name,
+                               kmr_ctl_xml_str(node, "."));
     }
-    xmlXPathFreeObject(found);
-    xmlXPathFreeContext(context);
     return g_string_free(text, FALSE);
 }
 

@@ -3,7 +3,6 @@
 #include "kemarictl/check/context.h"
 
 #include <stdarg.h>
-#include <string.h>
 
 #include "kemarictl/check/finding.h"
 
@@ -44,23 +43,17 @@ json_t *kmr_check_warning(struct kmr_check *check, const xmlNode *node,
     return edits;
 }
 
-char *kmr_check_label(const xmlNode *node, const char *child, const char *attr)
+const char *kmr_check_attr(const xmlNode *node, const char *attr,
+                           const char *fallback)
 {
-    char value[KMR_CHECK_VALUE_MAX];
+    xmlChar *value = node ? xmlGetNoNsProp(node, BAD_CAST attr) : NULL;
 
-    if (kmr_xml_prop(kmr_xml_child(node, child), attr, value, sizeof(value))) {
-        return g_strdup_printf("%s %s", (const char *)node->name, value);
-    }
-    return g_strdup((const char *)node->name);
+    return value ? kmr_ctl_keep(value, xmlFree) : fallback;
 }
 
-void kmr_check_attr_or(const xmlNode *node, const char *attr,
-                       const char *fallback,
-                       char ret_value[KMR_CHECK_VALUE_MAX])
+const char *kmr_check_label(const xmlNode *node, const char *detail)
 {
-    if (!kmr_xml_prop(node, attr, ret_value, KMR_CHECK_VALUE_MAX)) {
-        g_strlcpy(ret_value, fallback, KMR_CHECK_VALUE_MAX);
-    }
+    return kmr_ctl_text("%s%s%s", node->name, *detail ? " " : "", detail);
 }
 
 bool kmr_check_is_one_of(const xmlNode *node, const char *const *tags)
@@ -75,11 +68,7 @@ bool kmr_check_is_one_of(const xmlNode *node, const char *const *tags)
 
 bool kmr_check_is_q35(const struct kmr_check *check)
 {
-    const xmlNode *os = kmr_xml_child(check->root, "os");
-    char machine[KMR_CHECK_VALUE_MAX];
-
-    kmr_check_attr_or(kmr_xml_child(os, "type"), "machine", "", machine);
-    return strstr(machine, "q35") != NULL;
+    return kmr_xml_find(check->root, "os/type[contains(@machine, 'q35')]");
 }
 
 bool kmr_check_type_supported(struct kmr_check *check, const char *type,

@@ -22,12 +22,13 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/emulator.h"
-
-#define KMR_CHECK_VALUE_MAX 128 /* buffer size for an attribute value */
+#include "kemarictl/disk/domain.h"
+#include "kemarictl/util/scratch.h"
 
 struct kmr_check {
-    GPtrArray *findings;                 /* the result (finding.h) */
-    const xmlNode *root;                 /* the <domain> element */
+    GPtrArray *findings; /* the result (finding.h) */
+    const struct kmr_ctl_domain *domain;
+    const xmlNode *root;                 /* its <domain> element */
     bool replicated_disks;               /* false for shared storage */
     const struct kmr_emulator *emulator; /* capabilities, or NULL if unknown */
     const char *libvirt_uri;             /* NULL if libvirt is not asked */
@@ -48,16 +49,12 @@ json_t *kmr_check_warning(struct kmr_check *check, const xmlNode *node,
                           const char *label, const char *format, ...)
     G_GNUC_PRINTF(4, 5);
 
-/*
- * Returns a label such as "disk vda", to g_free(): the name of `node`, followed
- * by the attribute `attr` of its `child` if that exists.
- */
-char *kmr_check_label(const xmlNode *node, const char *child, const char *attr);
+/* Returns the attribute `attr` of `node` as a scratch value, or `fallback`. */
+const char *kmr_check_attr(const xmlNode *node, const char *attr,
+                           const char *fallback);
 
-/* Copies the attribute `attr` of `node`, or `fallback` if it is absent. */
-void kmr_check_attr_or(const xmlNode *node, const char *attr,
-                       const char *fallback,
-                       char ret_value[KMR_CHECK_VALUE_MAX]);
+/* Returns a label such as "disk vda": the element's name, and any `detail`. */
+const char *kmr_check_label(const xmlNode *node, const char *detail);
 
 /* Returns true if `node` is an element named in the NULL-terminated `tags`. */
 bool kmr_check_is_one_of(const xmlNode *node, const char *const *tags);

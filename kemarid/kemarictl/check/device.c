@@ -23,12 +23,7 @@
 /* Returns true if no sibling of `node` has the same name. */
 static bool is_only_of_kind(const xmlNode *node)
 {
-    for (const xmlNode *n = node->parent->children; n; n = n->next) {
-        if (n != node && kmr_xml_is(n, (const char *)node->name)) {
-            return false;
-        }
-    }
-    return true;
+    return !kmr_xml_findf(node, "../%s[2]", node->name);
 }
 
 /* ---- Replacements for unsupported models ---- */
@@ -50,9 +45,8 @@ static void replace_video(json_t *edits, const xmlNode *video)
 
 static void replace_controller(json_t *edits, const xmlNode *controller)
 {
-    char index[KMR_CHECK_VALUE_MAX];
+    const char *index = kmr_check_attr(controller, "index", "0");
 
-    kmr_check_attr_or(controller, "index", "0", index);
     if (kmr_xml_prop_is(controller, "type", "usb")) {
         kmr_edit_replace(edits, XHCI_XML, index);
     } else if (kmr_xml_prop_is(controller, "type", "scsi")) {
@@ -133,12 +127,12 @@ static void check_model(struct kmr_check *check, const xmlNode *node,
 static void check_nic_backend(struct kmr_check *check, const xmlNode *nic,
                               const char *label, const char *type)
 {
-    char network[KMR_CHECK_VALUE_MAX];
     const char *setting = kmr_domxml_backends_unsupported_nic(nic);
     g_autoptr(xmlDoc) doc = NULL;
     json_t *edits;
+    const char *network =
+        kmr_check_attr(kmr_xml_child(nic, "source"), "network", "");
 
-    kmr_check_attr_or(kmr_xml_child(nic, "source"), "network", "", network);
     if (!setting && network[0]) {
         doc = kmr_check_libvirt_network(check, network);
         setting =
@@ -170,11 +164,11 @@ static void check_interface(struct kmr_check *check, const xmlNode *nic)
 {
     static const char *const supported[] = { "bridge",   "network", "direct",
                                              "ethernet", "user",    NULL };
-    g_autofree char *label = kmr_check_label(nic, "mac", "address");
-    char type[KMR_CHECK_VALUE_MAX];
+    const char *label =
+        kmr_check_label(nic, kmr_ctl_xml_str(nic, "mac/@address"));
     json_t *edits;
+    const char *type = kmr_check_attr(nic, "type", "user");
 
-    kmr_check_attr_or(nic, "type", "user", type);
     if (!g_strv_contains(supported, type)) {
         edits = kmr_check_error(check, nic, label, "with type='%s', %s", type,
                                 strcmp(type, "hostdev") == 0
@@ -201,10 +195,9 @@ static void check_interface(struct kmr_check *check, const xmlNode *nic)
 static void check_graphics(struct kmr_check *check, const xmlNode *graphics)
 {
     const xmlNode *gl = kmr_xml_find(graphics, "gl[@enable='yes']");
-    char type[KMR_CHECK_VALUE_MAX];
     json_t *edits;
+    const char *type = kmr_check_attr(graphics, "type", "");
 
-    kmr_xml_prop(graphics, "type", type, sizeof(type));
     if (strcmp(type, "vnc") != 0 && strcmp(type, "spice") != 0) {
         edits = kmr_check_error(
             check, graphics, "graphics",
@@ -261,9 +254,8 @@ static void check_video(struct kmr_check *check, const xmlNode *video)
 
 static void check_audio(struct kmr_check *check, const xmlNode *audio)
 {
-    char type[KMR_CHECK_VALUE_MAX];
+    const char *type = kmr_check_attr(audio, "type", "none");
 
-    kmr_check_attr_or(audio, "type", "none", type);
     if (strcmp(type, "none") != 0 && strcmp(type, "spice") != 0) {
         kmr_check_warning(check, audio, "audio",
                           "type='%s' is local to this host, so only a SPICE "
@@ -298,11 +290,10 @@ static void check_chardev(struct kmr_check *check, const xmlNode *node,
                                              "pty",  "tcp",       "udp",
                                              "unix", "spiceport", "spicevmc",
                                              NULL };
-    char type[KMR_CHECK_VALUE_MAX];
+    const char *type = kmr_check_attr(node, "type", "pty");
     json_t *edits;
 
-    if (kmr_xml_prop(node, "type", type, sizeof(type)) &&
-        !g_strv_contains(supported, type)) {
+    if (!g_strv_contains(supported, type)) {
         edits = kmr_check_error(
             check, node, label,
             "the character device backend type='%s' is not supported", type);
@@ -354,55 +345,47 @@ static const struct {
 
 static unsigned long number_at(const xmlNode *node, const char *path)
 {
-    g_autofree char *text = kmr_xml_text(kmr_xml_find(node, path));
-
-    return text ? strtoul(text, NULL, 0) : 0;
+    return strtoul(kmr_ctl_xml_str(node, "%s", path), NULL, 0);
 }
 
-/* Names a host's device as lspci or lsusb does, or its path, for g_free(). */
-static char *host_resource_label(const xmlNode *node)
+/* Names a host's device as lspci or lsusb does, or its path. */
+static const char *host_resource_label(const xmlNode *node)
 {
     const xmlNode *source = kmr_xml_child(node, "source");
     const xmlNode *pci = kmr_xml_find(source, "address[@slot]");
     const char *tag = (const char *)node->name;
-    g_autofree char *name =
-        kmr_xml_text(kmr_xml_find(source, "@dir | @dev | @evdev | @name | "
-                                          "@path | @wwpn | address/@uuid | "
-                                          "adapter/@name"));
 
     if (pci) {
-        return g_strdup_printf("%s PCI %04lx:%02lx:%02lx.%lx", tag,
-                               number_at(pci, "@domain"),
-                               number_at(pci, "@bus"), number_at(pci, "@slot"),
-                               number_at(pci, "@function"));
+        return kmr_ctl_text("%s PCI %04lx:%02lx:%02lx.%lx", tag,
+                            number_at(pci, "@domain"), number_at(pci, "@bus"),
+                            number_at(pci, "@slot"),
+                            number_at(pci, "@function"));
     }
     if (kmr_xml_child(source, "vendor")) {
-        return g_strdup_printf("%s USB %04lx:%04lx", tag,
-                               number_at(source, "vendor/@id"),
-                               number_at(source, "product/@id"));
+        return kmr_ctl_text("%s USB %04lx:%04lx", tag,
+                            number_at(source, "vendor/@id"),
+                            number_at(source, "product/@id"));
     }
     if (kmr_xml_find(source, "address/@device")) {
-        return g_strdup_printf("%s USB bus %lu device %lu", tag,
-                               number_at(source, "address/@bus"),
-                               number_at(source, "address/@device"));
+        return kmr_ctl_text("%s USB bus %lu device %lu", tag,
+                            number_at(source, "address/@bus"),
+                            number_at(source, "address/@device"));
     }
-    return g_strjoin(" ", tag, name, NULL);
+    return kmr_check_label(
+        node,
+        kmr_ctl_xml_str(
+            source,
+            "@dir | @dev | @evdev | @name | @path | @wwpn | address/@uuid | adapter/@name"));
 }
 
 /* Returns true if `node` is forbidden, and then reports it. */
 static bool check_forbidden(struct kmr_check *check, const xmlNode *node)
 {
-    json_t *edits;
-
     for (size_t i = 0; i < G_N_ELEMENTS(forbidden); i++) {
-        g_autofree char *path = g_strconcat("self::", forbidden[i].step, NULL);
-
-        if (kmr_xml_find(node, path)) {
-            g_autofree char *label = host_resource_label(node);
-
-            edits =
-                kmr_check_error(check, node, label, "%s", forbidden[i].problem);
-            kmr_edit_remove(edits);
+        if (kmr_xml_findf(node, "self::%s", forbidden[i].step)) {
+            kmr_edit_remove(kmr_check_error(check, node,
+                                            host_resource_label(node), "%s",
+                                            forbidden[i].problem));
             return true;
         }
     }

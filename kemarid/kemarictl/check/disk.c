@@ -9,7 +9,6 @@
 
 #include <string.h>
 
-#include "hypervisor/domxml_disks.h"
 #include "kemarictl/check/device_map.h"
 #include "kemarictl/check/disk_source.h"
 
@@ -18,24 +17,23 @@
 
 /* ---- The bus ---- */
 
-static void get_bus(const xmlNode *disk, const char *device,
-                    char ret_bus[KMR_CHECK_VALUE_MAX])
+static const char *bus_of(const xmlNode *disk)
 {
     const xmlNode *target = kmr_xml_child(disk, "target");
-    char name[KMR_CHECK_VALUE_MAX];
+    const char *name = kmr_check_attr(target, "dev", "");
+    const char *inferred = "unknown"; /* by libvirt, from the name */
 
-    if (strcmp(device, "floppy") == 0) {
-        g_strlcpy(ret_bus, "fdc", KMR_CHECK_VALUE_MAX);
-        return;
+    if (kmr_xml_prop_is(disk, "device", "floppy")) {
+        return "fdc";
     }
-    /* libvirt infers the default bus from the name of the target. */
-    kmr_xml_prop(target, "dev", name, sizeof(name));
-    kmr_check_attr_or(target, "bus",
-                      g_str_has_prefix(name, "vd")   ? "virtio"
-                      : g_str_has_prefix(name, "hd") ? "ide"
-                      : g_str_has_prefix(name, "sd") ? "scsi"
-                                                     : "unknown",
-                      ret_bus);
+    if (g_str_has_prefix(name, "vd")) {
+        inferred = "virtio";
+    } else if (g_str_has_prefix(name, "hd")) {
+        inferred = "ide";
+    } else if (g_str_has_prefix(name, "sd")) {
+        inferred = "scsi";
+    }
+    return kmr_check_attr(target, "bus", inferred);
 }
 
 /*
@@ -47,16 +45,14 @@ static void remove_conflicts(json_t *edits, const xmlNode *disk,
 {
     const xmlNode *address = kmr_xml_child(disk, "address");
     bool virtio = strcmp(bus, "virtio") == 0;
-    char trans[16];
+
 
     /* IDE, SATA and SCSI disks need a 'drive' address; virtio rejects one. */
     if (address &&
         (moved || kmr_xml_prop_is(address, "type", "drive") == virtio)) {
         kmr_edit_remove_child(edits, "address");
     }
-    if (strcmp(bus, "ide") != 0 &&
-        kmr_xml_prop(kmr_xml_child(disk, "geometry"), "trans", trans,
-                     sizeof(trans))) {
+    if (strcmp(bus, "ide") != 0 && kmr_xml_find(disk, "geometry/@trans")) {
         kmr_edit_remove_child(edits, "geometry");
     }
     if (virtio && kmr_xml_child(disk, "wwn")) {
@@ -68,17 +64,6 @@ static void remove_conflicts(json_t *edits, const xmlNode *disk,
     if (strcmp(bus, "scsi") != 0 && kmr_xml_child(disk, "product")) {
         kmr_edit_remove_child(edits, "product");
     }
-}
-
-static bool target_in_use(const xmlNode *devices, const char *name)
-{
-    for (const xmlNode *n = devices->children; n; n = n->next) {
-        if (kmr_xml_is(n, "disk") &&
-            kmr_xml_prop_is(kmr_xml_child(n, "target"), "dev", name)) {
-            return true;
-        }
-    }
-    return false;
 }
 
 /* Appends libvirt's letters for a disk's `index`: a to z, then aa, ab, ... */
@@ -97,15 +82,14 @@ static void append_letters(GString *name, unsigned index)
 static void move_to_bus(struct kmr_check *check, json_t *edits,
                         const xmlNode *disk, const char *bus)
 {
-    const char *prefix = strcmp(bus, "virtio") == 0 ? "vd"
-                         : strcmp(bus, "sata") == 0 ? "sd"
-                                                    : "hd";
+    const char *ata_prefix = strcmp(bus, "sata") == 0 ? "sd" : "hd";
+    const char *prefix = strcmp(bus, "virtio") == 0 ? "vd" : ata_prefix;
     g_autoptr(GString) name = g_string_new(NULL);
 
     do {
         g_string_assign(name, prefix);
         append_letters(name, check->next_disk_letter++);
-    } while (target_in_use(disk->parent, name->str));
+    } while (kmr_ctl_domain_disk(check->domain, name->str));
     kmr_edit_set_child(edits, "<target dev='%s' bus='%s'/>", name->str, bus);
     remove_conflicts(edits, disk, bus, true);
 }
@@ -114,15 +98,13 @@ static void move_to_bus(struct kmr_check *check, json_t *edits,
 static void check_scsi_controller(struct kmr_check *check, const xmlNode *disk,
                                   const char *label)
 {
-    char index[KMR_CHECK_VALUE_MAX], other[KMR_CHECK_VALUE_MAX];
     struct kmr_device_rejection rejection;
     json_t *edits;
+    const char *index =
+        kmr_check_attr(kmr_xml_child(disk, "address"), "controller", "0");
 
-    kmr_check_attr_or(kmr_xml_child(disk, "address"), "controller", "0", index);
-    for (const xmlNode *n = disk->parent->children; n; n = n->next) {
-        if (kmr_xml_is(n, "controller") && kmr_xml_prop_is(n, "type", "scsi") &&
-            (!kmr_xml_prop(n, "index", other, sizeof(other)) ||
-             strcmp(index, other) == 0)) {
+    KMR_XML_EACH(controller, disk, "../controller[@type='scsi']") {
+        if (strcmp(kmr_check_attr(controller, "index", index), index) == 0) {
             return;
         }
     }
@@ -162,13 +144,12 @@ static void check_bus(struct kmr_check *check, const xmlNode *disk,
                       const char *label, const char *device)
 {
     bool cdrom = strcmp(device, "cdrom") == 0, q35 = kmr_check_is_q35(check);
-    const char *ata_bus = q35 ? "sata" : "ide", *type;
+    const char *ata_bus = q35 ? "sata" : "ide";
     struct kmr_device_rejection rejection;
-    char bus[KMR_CHECK_VALUE_MAX];
+    const char *bus = bus_of(disk);
+    const char *type = kmr_device_map_disk(bus, cdrom ? device : "");
     json_t *edits;
 
-    get_bus(disk, device, bus);
-    type = kmr_device_map_disk(bus, cdrom ? device : "");
     if (!kmr_check_type_supported(check, type, &rejection)) {
         edits = kmr_check_error(check, disk, label,
                                 "bus='%s' (QEMU device %s) is %s", bus, type,
@@ -198,10 +179,9 @@ static void check_bus(struct kmr_check *check, const xmlNode *disk,
 static void check_format(struct kmr_check *check, const xmlNode *driver,
                          const char *label)
 {
-    char format[KMR_CHECK_VALUE_MAX];
     json_t *edits;
+    const char *format = kmr_check_attr(driver, "type", "raw");
 
-    kmr_check_attr_or(driver, "type", "raw", format);
     if (strcmp(format, "raw") != 0 && strcmp(format, "qcow2") != 0) {
         edits = kmr_check_error(
             check, driver, label,
@@ -223,11 +203,11 @@ static void check_children(struct kmr_check *check, const xmlNode *disk,
         "source",      "target",  "vendor",   "wwn",      NULL,
     };
 
-    for (const xmlNode *n = disk->children; n; n = n->next) {
+    KMR_XML_EACH(n, disk, "*") {
         const char *problem = "is not tested with Kemari";
         json_t *edits;
 
-        if (n->type != XML_ELEMENT_NODE || kmr_check_is_one_of(n, supported)) {
+        if (kmr_check_is_one_of(n, supported)) {
             continue;
         }
         if (kmr_xml_is(n, "encryption")) {
@@ -278,10 +258,9 @@ static void check_floppy(struct kmr_check *check, const xmlNode *disk,
 static void check_read_only(struct kmr_check *check, const xmlNode *disk,
                             const char *label)
 {
-    char bus[KMR_CHECK_VALUE_MAX];
+    const char *bus = bus_of(disk);
     json_t *edits;
 
-    get_bus(disk, "disk", bus);
     if (strcmp(kmr_device_map_disk(bus, ""), "ide-hd") == 0) {
         edits = kmr_check_error(check, disk, label,
                                 "QEMU has no read-only disks on bus='%s'", bus);
@@ -289,25 +268,24 @@ static void check_read_only(struct kmr_check *check, const xmlNode *disk,
     }
 }
 
-void kmr_check_disk(struct kmr_check *check, const xmlNode *disk)
+void kmr_check_disk(struct kmr_check *check, const struct kmr_ctl_disk *disk)
 {
-    g_autofree char *label = kmr_check_label(disk, "target", "dev");
-    bool writable = kmr_domxml_is_writable(disk);
-    char device[KMR_CHECK_VALUE_MAX];
+    const xmlNode *element = disk->element;
+    const char *label = kmr_check_label(element, disk->target);
+    const char *device = kmr_check_attr(element, "device", "");
 
-    kmr_xml_prop(disk, "device", device, sizeof(device));
     if (strcmp(device, "lun") == 0) {
-        reject_lun(check, disk, label);
+        reject_lun(check, element, label);
     } else if (strcmp(device, "floppy") == 0) {
-        check_floppy(check, disk, label);
-    } else if (strcmp(device, "cdrom") != 0 && !writable) {
-        check_read_only(check, disk, label);
+        check_floppy(check, element, label);
+    } else if (strcmp(device, "cdrom") != 0 && !disk->writable) {
+        check_read_only(check, element, label);
     }
-    check_bus(check, disk, label, device);
-    check_children(check, disk, label);
-    if (writable) {
-        check_format(check, kmr_xml_child(disk, "driver"), label);
+    check_bus(check, element, label, device);
+    check_children(check, element, label);
+    if (disk->writable) {
+        check_format(check, kmr_xml_child(element, "driver"), label);
     }
-    kmr_check_driver_attrs(check, disk, label);
-    kmr_check_disk_source(check, disk, label, writable);
+    kmr_check_driver_attrs(check, element, label);
+    kmr_check_disk_source(check, element, label, disk->writable);
 }

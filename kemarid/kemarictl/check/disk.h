@@ -7,6 +7,6 @@
 #include "kemarictl/check/context.h"
 
 /* Checks a <disk> element: its bus, its driver options and its storage. */
-void kmr_check_disk(struct kmr_check *check, const xmlNode *disk);
+void kmr_check_disk(struct kmr_check *check, const struct kmr_ctl_disk *disk);
 
 #endif

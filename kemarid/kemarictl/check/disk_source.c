@@ -13,7 +13,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
@@ -23,7 +22,6 @@
 #include "storage/image.h"
 #include "storage/shareddisk.h"
 #include "storage/sharedfs.h"
-
 
 #define ISCSI_DEFAULT_PORT "3260"
 
@@ -284,10 +282,10 @@ static void check_path(struct kmr_check *check, const struct layer *layer)
 {
     bool is_file = !kmr_xml_prop_is(layer->node, "type", "block");
     struct statx status;
-    char path[PATH_MAX];
     json_t *edits;
+    const char *path =
+        kmr_check_attr(layer->source, is_file ? "file" : "dev", "");
 
-    kmr_xml_prop(layer->source, is_file ? "file" : "dev", path, sizeof(path));
     if (!path[0]) {
         return; /* The drive is empty. */
     }
@@ -326,9 +324,8 @@ static void check_path(struct kmr_check *check, const struct layer *layer)
 
 static bool is_localhost(const xmlNode *host)
 {
-    char name[KMR_CHECK_VALUE_MAX];
+    const char *name = kmr_check_attr(host, "name", "localhost");
 
-    kmr_check_attr_or(host, "name", "localhost", name);
     return strcmp(name, "localhost") == 0 || strcmp(name, "::1") == 0 ||
            g_str_has_prefix(name, "127.");
 }
@@ -387,10 +384,9 @@ static void use_host_iscsi(json_t *edits, const xmlNode *source,
     const xmlNode *host = kmr_xml_child(source, "host");
     const char *slash = strchr(name, '/');
     g_autofree char *iqn = g_strndup(name, strcspn(name, "/"));
-    char server[KMR_CHECK_VALUE_MAX], port[KMR_CHECK_VALUE_MAX];
+    const char *server = kmr_check_attr(host, "name", "");
+    const char *port = kmr_check_attr(host, "port", ISCSI_DEFAULT_PORT);
 
-    kmr_check_attr_or(host, "name", "", server);
-    kmr_check_attr_or(host, "port", ISCSI_DEFAULT_PORT, port);
     kmr_edit_manual(edits,
                     "log in to the target on every node with `iscsiadm`");
     kmr_edit_set_attribute(edits, "type", "block");
@@ -404,12 +400,11 @@ static void use_host_iscsi(json_t *edits, const xmlNode *source,
 static void reject_protocol(struct kmr_check *check, const struct layer *layer,
                             const char *protocol)
 {
-    char name[KMR_CHECK_VALUE_MAX];
     json_t *edits;
 
     edits = kmr_check_error(check, layer->node, layer->label,
                             "protocol='%s' is not supported", protocol);
-    kmr_xml_prop(layer->source, "name", name, sizeof(name));
+    const char *name = kmr_check_attr(layer->source, "name", "");
     if (strcmp(protocol, "iscsi") == 0) {
         use_host_iscsi(edits, layer->source, name);
     } else {
@@ -429,10 +424,9 @@ static void reject_protocol(struct kmr_check *check, const struct layer *layer,
 static void check_network_disk(struct kmr_check *check,
                                const struct layer *layer)
 {
-    char protocol[KMR_CHECK_VALUE_MAX];
     json_t *edits;
+    const char *protocol = kmr_check_attr(layer->source, "protocol", "");
 
-    kmr_xml_prop(layer->source, "protocol", protocol, sizeof(protocol));
     if (check->replicated_disks && layer->writable) {
         edits = kmr_check_error(check, layer->node, layer->label,
                                 "a network disk cannot be replicated");
@@ -452,19 +446,20 @@ static void check_network_disk(struct kmr_check *check,
 
 static void reject_volume(struct kmr_check *check, const struct layer *layer)
 {
-    char pool[KMR_CHECK_VALUE_MAX], volume[KMR_CHECK_VALUE_MAX];
     g_autofree char *path = NULL;
     json_t *edits;
+    const char *pool = kmr_check_attr(layer->source, "pool", "");
+    const char *volume = kmr_check_attr(layer->source, "volume", "");
 
-    kmr_xml_prop(layer->source, "pool", pool, sizeof(pool));
-    kmr_xml_prop(layer->source, "volume", volume, sizeof(volume));
     edits =
         kmr_check_error(check, layer->node, layer->label,
                         "the storage pool '%s' may differ between the nodes",
                         pool);
     /* Without a declared format, libvirt may take that of the volume. */
-    if (kmr_xml_find(layer->driver, "@type") &&
-        (path = kmr_check_libvirt_volume_path(check, pool, volume))) {
+    if (kmr_xml_find(layer->driver, "@type")) {
+        path = kmr_check_libvirt_volume_path(check, pool, volume);
+    }
+    if (path) {
         bool block = g_str_has_prefix(path, "/dev/");
 
         kmr_edit_set_attribute(edits, "type", block ? "block" : "file");
@@ -487,7 +482,7 @@ static void check_children(struct kmr_check *check, const xmlNode *source,
     };
     json_t *edits;
 
-    for (const xmlNode *n = source ? source->children : NULL; n; n = n->next) {
+    KMR_XML_EACH(n, source, "*") {
         if (kmr_xml_is(n, "dataStore")) {
             reject_data_file(check, n, label);
         } else if (kmr_xml_is(n, "encryption")) {
@@ -497,8 +492,7 @@ static void check_children(struct kmr_check *check, const xmlNode *source,
             edits = kmr_check_error(check, n, label,
                                     "<slices> is not tested with Kemari");
             kmr_edit_manual(edits, "copy the slice to an image of its own");
-        } else if (n->type == XML_ELEMENT_NODE &&
-                   !kmr_check_is_one_of(n, supported)) {
+        } else if (!kmr_check_is_one_of(n, supported)) {
             edits = kmr_check_error(
                 check, n, label, "<%s> %s", (const char *)n->name,
                 kmr_xml_is(n, "reservations")
@@ -514,17 +508,18 @@ static void check_backing_store(struct kmr_check *check, const xmlNode *node,
                                 const char *label)
 {
     struct layer layer = layer_of(node, label, false);
-    char format[KMR_CHECK_VALUE_MAX], protocol[KMR_CHECK_VALUE_MAX];
+    const char *protocol = kmr_check_attr(layer.source, "protocol", NULL);
     json_t *edits;
+    const char *format =
+        kmr_check_attr(kmr_xml_child(node, "format"), "type", "raw");
 
-    kmr_check_attr_or(kmr_xml_child(node, "format"), "type", "raw", format);
     if (strcmp(format, "raw") != 0 && strcmp(format, "qcow2") != 0) {
         edits = kmr_check_error(check, node, label,
                                 "a backing image in %s format is not supported",
                                 format);
         kmr_edit_manual(edits, "convert it with `qemu-img convert -O qcow2`");
     }
-    if (!kmr_xml_prop(layer.source, "protocol", protocol, sizeof(protocol))) {
+    if (!protocol) {
         check_path(check, &layer);
     } else if (strcmp(protocol, "nbd") != 0 && strcmp(protocol, "rbd") != 0) {
         reject_protocol(check, &layer, protocol);
@@ -535,10 +530,9 @@ void kmr_check_disk_source(struct kmr_check *check, const xmlNode *disk,
                            const char *label, bool writable)
 {
     struct layer layer = layer_of(disk, label, writable);
-    char type[KMR_CHECK_VALUE_MAX];
     json_t *edits;
+    const char *type = kmr_check_attr(disk, "type", "file");
 
-    kmr_check_attr_or(disk, "type", "file", type);
     check_children(check, layer.source, label);
     if (strcmp(type, "file") == 0 || strcmp(type, "block") == 0) {
         check_path(check, &layer);

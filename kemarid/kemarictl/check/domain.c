@@ -5,7 +5,6 @@
  */
 #include "kemarictl/check/domain.h"
 
-#include <string.h>
 #include <unistd.h>
 
 #include "hypervisor/domfile_guard.h"
@@ -21,7 +20,7 @@
 
 struct file_check {
     struct kmr_check check;
-    const struct kmr_domxml *dom;
+
     const char *emulator;         /* path of QEMU, or NULL */
     const xmlNode *emulator_node; /* NULL if the path is from kemari.conf */
     bool probed;                  /* whether QEMU reported its capabilities */
@@ -31,18 +30,15 @@ struct file_check {
 
 static void check_devices(struct kmr_check *check)
 {
-    const xmlNode *devices = kmr_xml_child(check->root, "devices");
-
-    if (!devices) {
+    if (!kmr_xml_child(check->root, "devices")) {
         kmr_check_error(check, check->root, "domain",
                         "the <devices> element is missing");
-        return;
     }
-    for (const xmlNode *n = devices->children; n; n = n->next) {
-        if (kmr_xml_is(n, "disk")) {
-            kmr_check_disk(check, n);
-        } else if (n->type == XML_ELEMENT_NODE && !kmr_xml_is(n, "tpm")) {
-            kmr_check_device(check, n);
+    KMR_XML_EACH(node, check->root, "devices[1]/*[not(self::tpm)]") {
+        if (kmr_xml_is(node, "disk")) {
+            kmr_check_disk(check, kmr_ctl_disk_read(node));
+        } else {
+            kmr_check_device(check, node);
         }
     }
 }
@@ -50,21 +46,17 @@ static void check_devices(struct kmr_check *check)
 /* Checks the elements that libvirt passes through to QEMU. */
 static void check_qemu_namespace(struct kmr_check *check)
 {
-    json_t *edits;
+    KMR_XML_EACH(
+        n, check->root,
+        "*[namespace-uri()='" KMR_DOMXML_QEMU_NS
+        "'][local-name()='commandline' or local-name()='override' or local-name()='capabilities']") {
+        KMR_XML_EACH(arg, n, "*[@value='-incoming']") {
+            json_t *edits =
+                kmr_check_error(check, arg, "qemu:commandline",
+                                "-incoming is reserved for kemarid");
 
-    for (const xmlNode *n = check->root->children; n; n = n->next) {
-        if (!kmr_xml_is_ns(n, KMR_DOMXML_QEMU_NS, "commandline") &&
-            !kmr_xml_is_ns(n, KMR_DOMXML_QEMU_NS, "override") &&
-            !kmr_xml_is_ns(n, KMR_DOMXML_QEMU_NS, "capabilities")) {
-            continue;
-        }
-        for (const xmlNode *arg = n->children; arg; arg = arg->next) {
-            if (kmr_xml_prop_is(arg, "value", "-incoming")) {
-                edits = kmr_check_error(check, arg, "qemu:commandline",
-                                        "-incoming is reserved for kemarid");
-                kmr_edit_remove(edits);
-                kmr_edit_manual(edits, "remove the argument after it");
-            }
+            kmr_edit_remove(edits);
+            kmr_edit_manual(edits, "remove the argument after it");
         }
         kmr_check_warning(check, n, "qemu:commandline",
                           "<qemu:%s> is passed to QEMU unchecked; devices that "
@@ -78,9 +70,9 @@ static void on_unsafe_file(const xmlNode *node, const char *text, void *check)
     kmr_check_error(check, node, (const char *)node->name, "%s", text);
 }
 
-static void check_xml(struct kmr_check *check, const struct kmr_domxml *dom)
+static void check_xml(struct kmr_check *check)
 {
-    if (!kmr_check_machine(check, dom)) {
+    if (!kmr_check_machine(check)) {
         return;
     }
     kmr_check_firmware(check);
@@ -127,7 +119,7 @@ static void on_probed(enum kmr_emulator_kind kind, const char *detail,
     struct file_check *file = user;
 
     file->check.emulator = caps;
-    check_xml(&file->check, file->dom);
+    check_xml(&file->check);
     file->check.emulator = NULL;
     kmr_check_host(&file->check);
     check_emulator(file, kind, detail);
@@ -138,7 +130,7 @@ static void check_without_emulator(struct file_check *file)
 {
     json_t *edits;
 
-    check_xml(&file->check, file->dom);
+    check_xml(&file->check);
     kmr_check_host(&file->check);
     if (!file->emulator || access(file->emulator, F_OK) != 0) {
         edits = kmr_check_error(&file->check, NULL, "emulator",
@@ -158,57 +150,47 @@ static void check_without_emulator(struct file_check *file)
 /* Reports the first image whose file system would block the other checks. */
 static bool images_answer(struct kmr_check *check)
 {
-    const xmlNode *source;
-    bool answers = true;
-
-    for (int i = 1;
-         answers &&
-         (source = kmr_xml_findf(check->root,
-                                 "(devices/disk//source[@file])[%d]", i));
-         i++) {
-        g_autofree char *path = kmr_xml_text(kmr_xml_find(source, "@file"));
+    KMR_XML_EACH(source, check->root, "devices/disk//source[@file]") {
+        KMR_CTL_SCRATCH_SCOPE;
+        const char *path = kmr_check_attr(source, "file", "");
         struct kmr_filepoll *poll =
-            kmr_filepoll_new(path ? path : "", (struct kmr_imagestat){ 0 });
+            kmr_filepoll_new(path, (struct kmr_imagestat){ 0 });
 
+        kmr_ctl_keep(poll, (GDestroyNotify)kmr_filepoll_free);
         kmr_filepoll_next(poll);
-        answers = kmr_filepoll_wait(poll, KMR_FILEPOLL_TIMEOUT_MS);
-        kmr_filepoll_free(poll);
-        if (!answers) {
+        if (!kmr_filepoll_wait(poll, KMR_FILEPOLL_TIMEOUT_MS)) {
             kmr_edit_manual(
                 kmr_check_error(check, source, "storage",
                                 "the file system of %s does not answer", path),
                 "check the storage and its path");
+            return false;
         }
     }
-    return answers;
+    return true;
 }
 
 /* ---- Entry points ---- */
 
-static void check_init(struct kmr_check *check, const struct kmr_domxml *dom)
+static struct kmr_check check_new(const struct kmr_ctl_domain *domain)
 {
-    *check = (struct kmr_check){
+    return (struct kmr_check){
         .findings = kmr_finding_list_new(),
-        .root = xmlDocGetRootElement(kmr_domxml_doc(dom)),
+        .domain = domain,
+        .root = domain->root,
         .rejected_types =
-            g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL),
+            kmr_ctl_keep(g_hash_table_new_full(g_str_hash, g_str_equal, g_free,
+                                               NULL),
+                         (GDestroyNotify)g_hash_table_unref),
     };
 }
 
-/* Frees the context, except for the findings, which it returns. */
-static GPtrArray *check_finish(struct kmr_check *check)
+GPtrArray *kmr_check_domain_xml(const struct kmr_ctl_domain *domain)
 {
-    g_hash_table_unref(check->rejected_types);
-    return check->findings;
-}
+    KMR_CTL_SCRATCH_SCOPE;
+    struct kmr_check check = check_new(domain);
 
-GPtrArray *kmr_check_domain_xml(const struct kmr_domxml *dom)
-{
-    struct kmr_check check;
-
-    check_init(&check, dom);
-    check_xml(&check, dom);
-    return check_finish(&check);
+    check_xml(&check);
+    return check.findings;
 }
 
 /*
@@ -216,23 +198,22 @@ GPtrArray *kmr_check_domain_xml(const struct kmr_domxml *dom)
  * names must be in a trusted directory. libvirt is asked only after a
  * successful probe, and only by root.
  */
-static GPtrArray *check_all(const struct kmr_domxml *dom,
+static GPtrArray *check_all(const struct kmr_ctl_domain *domain,
                             const struct kmr_check_options *options)
 {
-    struct file_check file = { .dom = dom, .emulator = options->emulator };
+    struct file_check file = { .check = check_new(domain),
+                               .emulator = options->emulator };
     bool trusted = true;
 
-    check_init(&file.check, dom);
+
     if (!images_answer(&file.check)) {
-        return check_finish(&file.check);
+        return file.check.findings;
     }
     file.check.replicated_disks = options->replicated_disks;
     file.check.libvirt_uri = geteuid() == 0 ? options->libvirt_uri : NULL;
     if (!file.emulator) {
-        file.emulator = kmr_domxml_emulator(dom);
-        file.emulator_node =
-            kmr_xml_child(kmr_xml_child(file.check.root, "devices"),
-                          "emulator");
+        file.emulator = domain->emulator;
+        file.emulator_node = kmr_xml_find(domain->root, "devices/emulator");
         trusted = file.emulator && kmr_emulator_is_trusted(file.emulator);
     }
     if (trusted) {
@@ -241,30 +222,26 @@ static GPtrArray *check_all(const struct kmr_domxml *dom,
         check_without_emulator(&file);
     }
     if (file.check.libvirt_uri && file.probed) {
-        kmr_check_libvirt(&file.check, dom, file.emulator);
+        kmr_check_libvirt(&file.check, file.emulator);
     }
-    return check_finish(&file.check);
+    return file.check.findings;
 }
 
 GPtrArray *kmr_check_domain_file(const char *path,
                                  const struct kmr_check_options *options)
 {
-    struct kmr_domxml_error error = { 0 };
-    struct kmr_domxml *dom;
-    GPtrArray *findings;
-    int err = options->text
-                  ? kmr_domxml_read_text(options->text, strlen(options->text),
-                                         path, &dom, &error)
-                  : kmr_domxml_read_file(path, &dom, &error);
+    KMR_CTL_SCRATCH_SCOPE;
+    struct kmr_ctl_domain *domain = NULL;
+    int err = options->text ? kmr_ctl_domain_parse(options->text, path, &domain)
+                            : kmr_ctl_domain_read_file(path, &domain);
 
-    if (err < 0) {
-        findings = kmr_finding_list_new();
-        /* The flag makes the finding an error, and not a warning. */
-        kmr_finding_add(findings, true, error.line, "domain",
-                        error.text[0] ? error.text : strerror(-err));
-        return findings;
+    if (!err && kmr_ctl_domain_check_limits(domain) == 0) {
+        return check_all(domain, options);
     }
-    findings = check_all(dom, options);
-    kmr_domxml_free(dom);
+    GPtrArray *findings = kmr_finding_list_new();
+
+    /* The flag makes the finding an error, and not a warning. */
+    kmr_finding_add(findings, true, kmr_ctl_domain_error_line(), "domain",
+                    kmr_ctl_last_error());
     return findings;
 }

@@ -15,7 +15,7 @@
 
 #include <glib.h>
 
-#include "hypervisor/domxml.h"
+#include "kemarictl/disk/domain.h"
 
 struct kmr_check_options {
     const char *emulator; /* path of QEMU; NULL for the domain's <emulator> */
@@ -28,7 +28,7 @@ struct kmr_check_options {
  * Checks only the XML and the disk images that it names, assuming shared
  * storage. Returns a new list of findings (finding.h).
  */
-GPtrArray *kmr_check_domain_xml(const struct kmr_domxml *dom);
+GPtrArray *kmr_check_domain_xml(const struct kmr_ctl_domain *domain);
 
 /*
  * Checks the domain in the file `path`, this host and the emulator, and has

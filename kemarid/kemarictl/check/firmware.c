@@ -28,10 +28,9 @@ static void check_loader(struct kmr_check *check, const xmlNode *loader)
 static bool check_nvram(struct kmr_check *check, const xmlNode *nvram,
                         const char *attr, const char *supported)
 {
-    char value[KMR_CHECK_VALUE_MAX];
     json_t *edits;
+    const char *value = kmr_check_attr(nvram, attr, supported);
 
-    kmr_check_attr_or(nvram, attr, supported, value);
     if (strcmp(value, supported) != 0) {
         edits = kmr_check_error(check, nvram, "os",
                                 "<nvram %s='%s'> is not supported: the UEFI "

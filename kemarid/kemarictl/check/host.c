@@ -13,35 +13,20 @@
 #include <string.h>
 #include <unistd.h>
 
-static bool needs_tap_device(const xmlNode *devices)
-{
-    for (const xmlNode *n = devices ? devices->children : NULL; n;
-         n = n->next) {
-        if (kmr_xml_is(n, "interface") && !kmr_xml_prop_is(n, "type", "user")) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* A missing bridge is only a warning: a node that only votes needs none. */
-static void check_bridges(struct kmr_check *check, const xmlNode *devices)
+static void check_bridges(struct kmr_check *check)
 {
-    for (const xmlNode *n = devices ? devices->children : NULL; n;
-         n = n->next) {
-        const xmlNode *source = kmr_xml_child(n, "source");
-        char bridge[KMR_CHECK_VALUE_MAX];
-        json_t *edits;
+    KMR_XML_EACH(source, check->root,
+                 "devices/interface[@type='bridge']/source[@bridge]") {
+        const char *bridge = kmr_check_attr(source, "bridge", "");
 
-        if (kmr_xml_is(n, "interface") &&
-            kmr_xml_prop_is(n, "type", "bridge") &&
-            kmr_xml_prop(source, "bridge", bridge, sizeof(bridge)) &&
-            if_nametoindex(bridge) == 0) {
-            edits = kmr_check_warning(
-                check, source, "host",
-                "there is no bridge %s, so the VM cannot run on this node",
-                bridge);
-            kmr_edit_manual(edits, "create the bridge, or use another one");
+        if (if_nametoindex(bridge) == 0) {
+            kmr_edit_manual(
+                kmr_check_warning(
+                    check, source, "host",
+                    "there is no bridge %s, so the VM cannot run on this node",
+                    bridge),
+                "create the bridge, or use another one");
         }
     }
 }
@@ -79,11 +64,12 @@ static int try_open(const char *path)
 
 void kmr_check_host(struct kmr_check *check)
 {
-    const xmlNode *devices = kmr_xml_child(check->root, "devices");
+    bool has_tap =
+        kmr_xml_find(check->root, "devices/interface[not(@type='user')]");
     json_t *edits;
     int err;
 
-    check_bridges(check, devices);
+    check_bridges(check);
     check_loader(check);
     if (geteuid() != 0) {
         edits = kmr_check_error(check, NULL, "host",
@@ -91,7 +77,7 @@ void kmr_check_host(struct kmr_check *check)
         kmr_edit_manual(edits, "run this command as root");
         return;
     }
-    err = needs_tap_device(devices) ? try_open("/dev/net/tun") : 0;
+    err = has_tap ? try_open("/dev/net/tun") : 0;
     if (err < 0) {
         edits =
             kmr_check_error(check, NULL, "host",

@@ -6,7 +6,6 @@
  */
 #include "kemarictl/check/libvirt.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include <glib.h>
@@ -19,7 +18,7 @@
 /* libvirt is slow when it probes an emulator for the first time. */
 #define TIMEOUT_MS 20000u
 #define SEARCH_MS 10000u /* for the element that libvirt rejects */
-#define OUTPUT_MAX (512u << 10)
+#define OUTPUT_MAX (16u << 20)
 
 /*
  * Returns true if an error is already known that may explain what libvirt does.
@@ -32,24 +31,25 @@ static bool has_domain_errors(const struct kmr_check *check)
 
 /* ---- The QEMU command line ---- */
 
-/* Parses the argument of -device or -blockdev: JSON, or "DRIVER,...". */
-static void parse_driver(const char *arg, char ret_type[KMR_CHECK_VALUE_MAX],
-                         char ret_id[KMR_CHECK_VALUE_MAX])
+/* Returns a member of the JSON argument of -device or -blockdev. */
+static const char *parse_option(const char *arg, const char *key,
+                                const char *fallback)
 {
-    json_t *root = arg[0] == '{' ? json_loads(arg, 0, NULL) : NULL;
-    const char *type = json_string_value(json_object_get(root, "driver"));
-    const char *id = json_string_value(json_object_get(root, "id"));
+    json_auto_t *root = arg[0] == '{' ? json_loads(arg, 0, NULL) : NULL;
+    const char *value = json_string_value(json_object_get(root, key));
 
-    snprintf(ret_type, KMR_CHECK_VALUE_MAX, "%s", type ? type : arg);
-    if (!type) {
-        ret_type[strcspn(ret_type, ",")] = '\0';
-    }
-    snprintf(ret_id, KMR_CHECK_VALUE_MAX, "%s", id ? id : "no id");
-    json_decref(root);
+    return value ? kmr_ctl_text("%s", value) : fallback;
 }
 
-/* Replaces a -device alias with the QOM type name. */
-static void resolve_alias(char type[KMR_CHECK_VALUE_MAX])
+/* The argument may also have the form "DRIVER,...". */
+static const char *parse_driver(const char *arg)
+{
+    return parse_option(arg, "driver",
+                        kmr_ctl_text("%.*s", (int)strcspn(arg, ","), arg));
+}
+
+/* Returns the QOM type name, for which -device also accepts an alias. */
+static const char *resolve_alias(const char *type)
 {
     static const struct {
         const char *name, *type;
@@ -58,36 +58,30 @@ static void resolve_alias(char type[KMR_CHECK_VALUE_MAX])
                     { "e1000-82540em", "e1000" },
                     { "es1370", "ES1370" },
                     { "lsi", "lsi53c895a" } };
-    char pci[KMR_CHECK_VALUE_MAX + 4];
+    const char *pci = kmr_ctl_text("%s-pci", type);
 
     for (size_t i = 0; i < G_N_ELEMENTS(aliases); i++) {
         if (strcmp(type, aliases[i].name) == 0) {
-            snprintf(type, KMR_CHECK_VALUE_MAX, "%s", aliases[i].type);
+            return aliases[i].type;
         }
     }
     /* A name such as virtio-net stands for its PCI variant. */
-    snprintf(pci, sizeof(pci), "%s-pci", type);
-    if (!kmr_device_find(type) && kmr_device_find(pci)) {
-        snprintf(type, KMR_CHECK_VALUE_MAX, "%.*s", KMR_CHECK_VALUE_MAX - 1,
-                 pci);
-    }
+    return !kmr_device_find(type) && kmr_device_find(pci) ? pci : type;
 }
 
 /* Reports an unsupported device, unless its type was already reported. */
 static void check_device(struct kmr_check *check, const char *arg)
 {
     struct kmr_device_rejection rejection;
-    char type[KMR_CHECK_VALUE_MAX], id[KMR_CHECK_VALUE_MAX];
+    const char *type = resolve_alias(parse_driver(arg));
     json_t *edits;
 
-    parse_driver(arg, type, id);
-    resolve_alias(type);
     if (!g_hash_table_contains(check->rejected_types, type) &&
         !kmr_check_type_supported(check, type, &rejection)) {
         edits = kmr_check_error(
             check, NULL, "libvirt",
             "the domain would get the QEMU device %s (%s), which is %s", type,
-            id, rejection.reason);
+            parse_option(arg, "id", "no id"), rejection.reason);
         kmr_edit_manual(edits, "%s", rejection.advice);
     }
 }
@@ -97,16 +91,10 @@ static void check_blockdev(struct kmr_check *check, const char *arg)
 {
     static const char *const drivers[] = { "file", "host_device", "host_cdrom",
                                            "nbd",  "qcow2",       "raw",
-                                           "rbd" };
-    char type[KMR_CHECK_VALUE_MAX], id[KMR_CHECK_VALUE_MAX];
+                                           "rbd",  NULL };
+    const char *type = parse_driver(arg);
 
-    parse_driver(arg, type, id);
-    for (size_t i = 0; i < G_N_ELEMENTS(drivers); i++) {
-        if (strcmp(type, drivers[i]) == 0) {
-            return;
-        }
-    }
-    if (!has_domain_errors(check)) {
+    if (!g_strv_contains(drivers, type) && !has_domain_errors(check)) {
         json_t *edits = kmr_check_error(
             check, NULL, "libvirt",
             "a disk would use the unsupported QEMU block driver %s", type);
@@ -149,23 +137,21 @@ static const char *last_error(const char *err)
  * Returns the XML that kemarid would start, without its NICs, or NULL. Even for
  * a conversion, libvirt would create their TAP devices and run their <script>.
  */
-static char *xml_without_nics(const struct kmr_domxml *dom,
-                              const char *emulator)
+static const char *xml_without_nics(const struct kmr_domxml *dom,
+                                    const char *emulator)
 {
     /* A plain domain lacks Kemari's metadata and QEMU arguments. */
     static const struct kmr_domxml_pair plain = { .role = KMR_DOMXML_PLAIN };
     g_autofree char *derived = NULL;
-    xmlDoc *doc;
-    char *text;
 
-    if (kmr_domxml_derive(dom, emulator, &plain, &derived) < 0) {
+    kmr_domxml_derive(dom, emulator, &plain, &derived);
+    struct kmr_ctl_domain *domain = kmr_ctl_domain_try(derived);
+
+    if (!domain) {
         return NULL;
     }
-    doc = kmr_xml_parse(derived, strlen(derived));
-    kmr_xml_drop_all(xmlDocGetRootElement(doc), "devices/interface");
-    text = kmr_xml_dump(doc, NULL);
-    xmlFreeDoc(doc);
-    return text;
+    kmr_xml_drop_all(domain->root, "devices/interface");
+    return kmr_ctl_domain_dump(domain);
 }
 
 static void run_virsh(const char *const *argv, const char *input,
@@ -189,7 +175,8 @@ static void to_native(const struct kmr_domxml *dom, const char *emulator,
     const char *argv[] = { "virsh", "--quiet",          "--connect",
                            uri,     "domxml-to-native", "qemu-argv",
                            "--xml", "/dev/stdin",       NULL };
-    g_autofree char *text = xml_without_nics(dom, emulator);
+    KMR_CTL_SCRATCH_SCOPE;
+    const char *text = xml_without_nics(dom, emulator);
 
     if (text) {
         run_virsh(argv, text, cb, user);
@@ -209,7 +196,6 @@ static void keep_output(const struct kmr_child_result *res, void *user)
 
 struct validation {
     struct kmr_check *check;
-    const struct kmr_domxml *dom;
     const char *emulator;
     char *rejection; /* libvirt's message, or NULL */
 };
@@ -220,7 +206,10 @@ static void on_virsh_done(const struct kmr_child_result *res, void *user)
     struct kmr_check *check = run->check;
     json_t *edits;
 
-    if (res->end == KMR_CHILD_EXITED && res->code == 0) {
+    if (res->truncated) {
+        /* The devices that were cut off would pass unchecked. */
+        run->rejection = g_strdup("its QEMU command line is too long");
+    } else if (res->end == KMR_CHILD_EXITED && res->code == 0) {
         check_command_line(check, res->out);
     } else if (res->end != KMR_CHILD_EXITED ||
                strstr(res->err, "failed to connect")) {
@@ -241,8 +230,8 @@ static bool is_accepted_without(const struct validation *run, xmlNode *node)
     g_autofree char *command = NULL;
 
     xmlReplaceNode(node, gap);
-    to_native(run->dom, run->emulator, run->check->libvirt_uri, keep_output,
-              &command);
+    to_native(run->check->domain->dom, run->emulator, run->check->libvirt_uri,
+              keep_output, &command);
     xmlFreeNode(xmlReplaceNode(gap, node));
     return command != NULL;
 }
@@ -254,7 +243,7 @@ static bool is_accepted_without(const struct validation *run, xmlNode *node)
 static const xmlNode *find_rejected(const struct validation *run)
 {
     uint64_t until_ms = kmr_now_ms() + SEARCH_MS;
-    xmlNode *found = xmlDocGetRootElement(kmr_domxml_doc(run->dom));
+    xmlNode *found = run->check->domain->root;
     xmlNode *node = xmlLastElementChild(found);
 
     while (node && kmr_now_ms() < until_ms) {
@@ -268,14 +257,12 @@ static const xmlNode *find_rejected(const struct validation *run)
     return found;
 }
 
-void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
-                       const char *emulator)
+void kmr_check_libvirt(struct kmr_check *check, const char *emulator)
 {
-    struct validation run = { .check = check,
-                              .dom = dom,
-                              .emulator = emulator };
+    struct validation run = { .check = check, .emulator = emulator };
 
-    to_native(dom, emulator, check->libvirt_uri, on_virsh_done, &run);
+    to_native(check->domain->dom, emulator, check->libvirt_uri, on_virsh_done,
+              &run);
     if (run.rejection && has_domain_errors(check)) {
         kmr_check_warning(check, NULL, "libvirt",
                           "the domain is rejected, possibly because of the "

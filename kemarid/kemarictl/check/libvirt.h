@@ -8,12 +8,11 @@
 #include "kemarictl/check/context.h"
 
 /*
- * Has libvirt generate the QEMU command line for `dom` and `emulator`. Reports
+ * Has libvirt generate the QEMU command line for the domain and `emulator`. Reports
  * libvirt's error, or the unsupported devices on the command line that are not
  * reported yet. Must be called last. Each call here blocks for up to 20 s.
  */
-void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
-                       const char *emulator);
+void kmr_check_libvirt(struct kmr_check *check, const char *emulator);
 
 /* Returns the local path of a storage volume, to g_free(), or NULL. */
 char *kmr_check_libvirt_volume_path(const struct kmr_check *check,

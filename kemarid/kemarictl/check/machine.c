@@ -14,6 +14,8 @@
 /* The patched QEMU refuses to protect a machine with more vCPUs. */
 #define VCPUS_MAX 64u
 
+#define ENABLED "*[not(@state='off')]"
+
 /* ---- CPUs ---- */
 
 /* Returns the number of vCPUs that a <topology> describes. */
@@ -21,12 +23,11 @@ static unsigned topology_vcpus(const xmlNode *topology)
 {
     static const char *const levels[] = { "sockets", "dies", "clusters",
                                           "cores", "threads" };
-    char value[KMR_CHECK_VALUE_MAX];
     unsigned count = 1;
 
     for (size_t i = 0; i < G_N_ELEMENTS(levels); i++) {
-        kmr_check_attr_or(topology, levels[i], "1", value);
-        count *= (unsigned)strtoul(value, NULL, 10);
+        count *= (unsigned)strtoul(kmr_check_attr(topology, levels[i], "1"),
+                                   NULL, 10);
     }
     return count;
 }
@@ -49,22 +50,19 @@ static unsigned highest_cpu(const char *list)
 /* Adds edits that remove what libvirt would reject with `count` vCPUs. */
 static void remove_conflicts(json_t *edits, const xmlNode *root, unsigned count)
 {
-    const xmlNode *cpu = kmr_xml_child(root, "cpu");
-    const xmlNode *topology = kmr_xml_child(cpu, "topology");
-    const xmlNode *numa = kmr_xml_child(cpu, "numa");
-    char cpus[KMR_CHECK_VALUE_MAX];
+    const xmlNode *topology = kmr_xml_find(root, "cpu/topology");
     bool numa_conflicts = false;
 
     if (topology && topology_vcpus(topology) != count) {
         kmr_edit_remove_all(edits, "topology", NULL);
     }
-    for (const xmlNode *n = numa ? numa->children : NULL; n; n = n->next) {
-        numa_conflicts |= kmr_xml_prop(n, "cpus", cpus, sizeof(cpus)) &&
-                          highest_cpu(cpus) >= count;
+    KMR_XML_EACH(cell, root, "cpu/numa/*[@cpus]") {
+        numa_conflicts |=
+            highest_cpu(kmr_check_attr(cell, "cpus", "")) >= count;
     }
     if (numa_conflicts) {
         kmr_edit_remove_all(edits, "numa", NULL);
-        if (kmr_xml_child(kmr_xml_child(root, "numatune"), "memnode")) {
+        if (kmr_xml_find(root, "numatune/memnode")) {
             kmr_edit_remove_all(edits, "numatune", NULL);
         }
     }
@@ -78,10 +76,11 @@ static void replace_vcpu(json_t *edits, const xmlNode *vcpu, unsigned count)
 {
     static const char *const preserved[] = { "placement", "cpuset" };
     g_autoptr(GString) xml = g_string_new("<vcpu");
-    char value[KMR_CHECK_VALUE_MAX];
 
     for (size_t i = 0; i < G_N_ELEMENTS(preserved); i++) {
-        if (kmr_xml_prop(vcpu, preserved[i], value, sizeof(value))) {
+        const char *value = kmr_check_attr(vcpu, preserved[i], NULL);
+
+        if (value) {
             g_autofree char *escaped = g_markup_escape_text(value, -1);
 
             g_string_append_printf(xml, " %s='%s'", preserved[i], escaped);
@@ -91,16 +90,14 @@ static void replace_vcpu(json_t *edits, const xmlNode *vcpu, unsigned count)
     kmr_edit_replace_literal(edits, xml->str);
 }
 
-static void check_vcpus(struct kmr_check *check, const struct kmr_domxml *dom)
+static void check_vcpus(struct kmr_check *check)
 {
     const xmlNode *vcpu = kmr_xml_child(check->root, "vcpu");
-    char current[KMR_CHECK_VALUE_MAX];
-    unsigned count = kmr_domxml_vcpus(dom);
+    const char *current = kmr_check_attr(vcpu, "current", NULL);
+    unsigned count =
+        current ? (unsigned)strtoul(current, NULL, 10) : check->domain->vcpus;
     json_t *edits;
 
-    if (kmr_xml_prop(vcpu, "current", current, sizeof(current))) {
-        count = (unsigned)strtoul(current, NULL, 10);
-    }
     if (count > VCPUS_MAX) {
         edits = kmr_check_error(check, vcpu, "vcpu",
                                 "%u vCPUs exceed the maximum of %u", count,
@@ -113,15 +110,7 @@ static void check_vcpus(struct kmr_check *check, const struct kmr_domxml *dom)
 /* With an explicit frequency, the TSC runs at the same rate on every host. */
 static bool has_tsc_frequency(const struct kmr_check *check)
 {
-    const xmlNode *clock = kmr_xml_child(check->root, "clock");
-    char value[KMR_CHECK_VALUE_MAX];
-
-    for (const xmlNode *n = clock ? clock->children : NULL; n; n = n->next) {
-        if (kmr_xml_is(n, "timer") && kmr_xml_prop_is(n, "name", "tsc")) {
-            return kmr_xml_prop(n, "frequency", value, sizeof(value));
-        }
-    }
-    return false;
+    return kmr_xml_find(check->root, "clock/timer[@name='tsc'][1]/@frequency");
 }
 
 static bool is_passthrough(const xmlNode *cpu)
@@ -143,9 +132,8 @@ static void check_cpu_model(struct kmr_check *check)
     json_t *edits;
 
     /* An enabled invariant TSC can migrate only with a fixed frequency. */
-    for (const xmlNode *n = cpu ? cpu->children : NULL; n; n = n->next) {
-        if (kmr_xml_is(n, "feature") && kmr_xml_prop_is(n, "name", "invtsc") &&
-            is_feature_enabled(n) && !has_tsc_frequency(check)) {
+    KMR_XML_EACH(n, cpu, "feature[@name='invtsc']") {
+        if (is_feature_enabled(n) && !has_tsc_frequency(check)) {
             edits = kmr_check_error(
                 check, n, "cpu",
                 "invtsc makes the guest depend on this host's TSC frequency");
@@ -170,10 +158,10 @@ static void check_cpu_model(struct kmr_check *check)
 /* Returns whether the guest may have the CPU feature `name`. */
 static bool may_have_feature(const xmlNode *cpu, const char *name)
 {
-    for (const xmlNode *n = cpu ? cpu->children : NULL; n; n = n->next) {
-        if (kmr_xml_is(n, "feature") && kmr_xml_prop_is(n, "name", name)) {
-            return is_feature_enabled(n);
-        }
+    const xmlNode *feature = kmr_xml_findf(cpu, "feature[@name='%s']", name);
+
+    if (feature) {
+        return is_feature_enabled(feature);
     }
     return is_passthrough(cpu) || kmr_xml_prop_is(cpu, "mode", "host-model");
 }
@@ -182,8 +170,7 @@ static bool may_have_feature(const xmlNode *cpu, const char *name)
 static void check_cpu_state(struct kmr_check *check)
 {
     const xmlNode *cpu = kmr_xml_child(check->root, "cpu");
-    const xmlNode *pmu =
-        kmr_xml_child(kmr_xml_child(check->root, "features"), "pmu");
+    const xmlNode *pmu = kmr_xml_find(check->root, "features/pmu");
     json_t *edits;
 
     if (may_have_feature(cpu, "vmx")) {
@@ -230,12 +217,6 @@ static const char *const supported_enlightenments[] = {
     "xmm_input",   "synic", "stimer",  "evmcs", NULL,
 };
 
-static bool is_enabled(const xmlNode *node)
-{
-    return node->type == XML_ELEMENT_NODE &&
-           !kmr_xml_prop_is(node, "state", "off");
-}
-
 static void check_hyperv(struct kmr_check *check, const xmlNode *hyperv)
 {
     json_t *edits;
@@ -250,9 +231,8 @@ static void check_hyperv(struct kmr_check *check, const xmlNode *hyperv)
                                 "<vpindex state='on'/></hyperv>");
         return;
     }
-    for (const xmlNode *n = hyperv ? hyperv->children : NULL; n; n = n->next) {
-        if (!is_enabled(n) ||
-            kmr_check_is_one_of(n, supported_enlightenments) ||
+    KMR_XML_EACH(n, hyperv, ENABLED) {
+        if (kmr_check_is_one_of(n, supported_enlightenments) ||
             (kmr_xml_is(n, "reenlightenment") && has_tsc_frequency(check))) {
             continue;
         }
@@ -291,11 +271,7 @@ static void check_features(struct kmr_check *check)
     json_t *edits;
 
     check_acpi(check, features);
-    for (const xmlNode *n = features ? features->children : NULL; n;
-         n = n->next) {
-        if (!is_enabled(n)) {
-            continue;
-        }
+    KMR_XML_EACH(n, features, ENABLED) {
         if (!kmr_check_is_one_of(n, supported_features)) {
             edits = kmr_check_error(check, n, "features",
                                     "<%s> is not tested with Kemari",
@@ -319,10 +295,10 @@ static void check_features(struct kmr_check *check)
  */
 static void check_machine_type(struct kmr_check *check, const xmlNode *type)
 {
-    char machine[KMR_CHECK_VALUE_MAX];
+    const char *machine = kmr_check_attr(type, "machine", NULL);
     json_t *edits;
 
-    if (!kmr_xml_prop(type, "machine", machine, sizeof(machine))) {
+    if (!machine) {
         return;
     }
     if (strcmp(machine, "pc") != 0 && strcmp(machine, "q35") != 0 &&
@@ -360,13 +336,11 @@ static void check_real_time(struct kmr_check *check)
     }
 }
 
-bool kmr_check_machine(struct kmr_check *check, const struct kmr_domxml *dom)
+bool kmr_check_machine(struct kmr_check *check)
 {
-    const xmlNode *type =
-        kmr_xml_child(kmr_xml_child(check->root, "os"), "type");
-    char arch[KMR_CHECK_VALUE_MAX];
+    const xmlNode *type = kmr_xml_find(check->root, "os/type");
+    const char *arch = kmr_check_attr(type, "arch", "x86_64");
 
-    kmr_check_attr_or(type, "arch", "x86_64", arch);
     if (strcmp(arch, "x86_64") != 0) {
         kmr_check_error(
             check, type, "os",
@@ -375,7 +349,7 @@ bool kmr_check_machine(struct kmr_check *check, const struct kmr_domxml *dom)
         return false;
     }
     check_machine_type(check, type);
-    check_vcpus(check, dom);
+    check_vcpus(check);
     check_real_time(check);
     check_memory(check);
     check_features(check);

@@ -6,7 +6,6 @@
 
 #include <stdbool.h>
 
-#include "hypervisor/domxml.h"
 #include "kemarictl/check/context.h"
 
 /*
@@ -14,6 +13,6 @@
  * false if the architecture is unsupported, which makes further checks
  * pointless.
  */
-bool kmr_check_machine(struct kmr_check *check, const struct kmr_domxml *dom);
+bool kmr_check_machine(struct kmr_check *check);
 
 #endif

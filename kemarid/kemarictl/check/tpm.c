@@ -2,22 +2,23 @@
 /* Checks a domain's TPM. Its state image is also checked as a disk. */
 #include "kemarictl/check/tpm.h"
 
-#include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
 
-static void check_image(struct kmr_check *check, const xmlNode *image)
+static void check_image(struct kmr_check *check,
+                        const struct kmr_ctl_disk *image)
 {
     const char *label = "disk " KMR_DOMXML_TPM_TARGET;
     json_t *edits;
 
-    if (!kmr_domxml_tpm(check->root)) {
+    if (!check->domain->has_tpm) {
         edits =
-            kmr_check_error(check, image, label,
+            kmr_check_error(check, image->element, label,
                             "this is a TPM state image, but there is no TPM");
         kmr_edit_remove(edits);
-    } else if (!kmr_domxml_is_writable(image) ||
-               kmr_xml_find(image, "shareable | driver[@type!='raw']")) {
-        edits = kmr_check_error(check, image, label,
+    } else if (!image->writable ||
+               kmr_xml_find(image->element,
+                            "shareable | driver[@type!='raw']")) {
+        edits = kmr_check_error(check, image->element, label,
                                 "this disk cannot hold the TPM's state");
         kmr_edit_manual(edits, "make it raw, writable and not shareable");
     }
@@ -41,7 +42,7 @@ static void advise(json_t *edits, const xmlNode *tpm)
 void kmr_check_tpm(struct kmr_check *check)
 {
     const xmlNode *tpm = kmr_domxml_tpm(check->root);
-    const xmlNode *image = kmr_domxml_tpm_image(check->root);
+    const struct kmr_ctl_disk *image = check->domain->tpm_image;
     const char *objection = kmr_domxml_tpm_objection(tpm);
     g_autofree char *path =
         kmr_domxml_tpm_default_path(check->root, check->replicated_disks);

@@ -12,6 +12,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/domain.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/output.h"
@@ -52,13 +53,13 @@ GPtrArray *kmr_ctl_check_collect(const char *path, const char *text,
 {
     GPtrArray *findings =
         collect(path, text, storage == KMR_CTL_STORAGE_REPLICATED);
-    g_autofree char *xml = g_strdup(text), *error = NULL;
+    g_autofree char *xml = g_strdup(text);
 
     if (storage == KMR_CTL_STORAGE_RESERVED &&
         kmr_finding_count_errors(findings) == 0 &&
         (xml || g_file_get_contents(path, &xml, NULL, NULL)) &&
-        CATCH(&error, kmr_ctl_reservation_run("show", xml)) != 0) {
-        kmr_finding_add(findings, true, 0, "storage", error);
+        kmr_ctl_reservation_run("show", xml) != 0) {
+        kmr_finding_add(findings, true, 0, "storage", kmr_ctl_last_error());
     }
     return findings;
 }
@@ -102,20 +103,17 @@ static json_t *collect_hints(const char *path)
         { "devices/panic", "a panic of the guest's kernel is not noticed; add "
                            "<panic model='isa'/> to <devices>" },
     };
-    struct kmr_domxml_error error = { 0 };
     json_t *hints = json_array();
-    struct kmr_domxml *dom;
+    struct kmr_ctl_domain *domain = NULL;
 
-    if (kmr_domxml_read_file(path, &dom, &error) != 0) {
+    if (QUIETLY(kmr_ctl_domain_read_file(path, &domain)) != 0) {
         return hints; /* A finding has the reason. */
     }
     for (size_t i = 0; i < G_N_ELEMENTS(devices); i++) {
-        if (!kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(dom)),
-                          devices[i].xpath)) {
+        if (!kmr_xml_find(domain->root, devices[i].xpath)) {
             json_array_append_new(hints, json_string(devices[i].text));
         }
     }
-    kmr_domxml_free(dom);
     return hints;
 }
 
@@ -142,16 +140,21 @@ static void print_text(const char *path, const GPtrArray *findings,
     }
 }
 
+static enum kmr_ctl_storage storage_of(const struct kmr_ctl_args *args)
+{
+    if (kmr_ctl_check_is_replicated(args)) {
+        return KMR_CTL_STORAGE_REPLICATED;
+    }
+    return kmr_ctl_command_flag(args, "--disks=reserved")
+               ? KMR_CTL_STORAGE_RESERVED
+               : KMR_CTL_STORAGE_SHARED;
+}
+
 static int check_main(const struct kmr_ctl_args *args)
 {
     const char *path = args->operands[0];
     g_autoptr(GPtrArray) findings =
-        kmr_ctl_check_collect(path, NULL,
-                              kmr_ctl_check_is_replicated(args)
-                                  ? KMR_CTL_STORAGE_REPLICATED
-                              : kmr_ctl_command_flag(args, "--disks=reserved")
-                                  ? KMR_CTL_STORAGE_RESERVED
-                                  : KMR_CTL_STORAGE_SHARED);
+        kmr_ctl_check_collect(path, NULL, storage_of(args));
     json_auto_t *hints = collect_hints(path);
     bool ok = kmr_finding_count_errors(findings) == 0;
 
@@ -182,22 +185,18 @@ static void print_file_error(const xmlNode *node, const char *text, void *user)
 
 static int check_files_main(const struct kmr_ctl_args *args)
 {
-    struct kmr_domxml_error error = { 0 };
-    struct kmr_domxml *dom;
-    xmlDoc *doc;
-    bool ok;
+    struct kmr_ctl_domain *domain = NULL;
 
-    if (kmr_domxml_read_file(args->operands[0], &dom, &error) != 0) {
-        fprintf(stderr, "%s\n", error.text);
+    if (kmr_ctl_domain_read_file(args->operands[0], &domain) != 0) {
+        fprintf(stderr, "%s\n", kmr_ctl_last_error());
         return KMR_CTL_FAILED;
     }
-    doc = kmr_domxml_doc(dom);
-    kmr_domxml_backends_fit_displays(xmlDocGetRootElement(doc));
-    ok = kmr_domfile_guard_prepare(xmlDocGetRootElement(doc), print_file_error,
-                                   NULL) == 0 &&
-         xmlDocDump(stdout, doc) > 0;
-    kmr_domxml_free(dom);
-    return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
+    kmr_domxml_backends_fit_displays(domain->root);
+    if (kmr_domfile_guard_prepare(domain->root, print_file_error, NULL) != 0) {
+        return KMR_CTL_FAILED;
+    }
+    return xmlDocDump(stdout, domain->root->doc) > 0 ? KMR_CTL_SUCCESS
+                                                     : KMR_CTL_FAILED;
 }
 
 static const struct kmr_ctl_option check_options[] = {

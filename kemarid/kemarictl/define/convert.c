@@ -88,16 +88,13 @@ static void report(struct kmr_ctl_conversion *result, const char *prefix,
  */
 static char *guest_view(xmlDoc *doc)
 {
-    xmlDoc *copy = xmlCopyDoc(doc, 1);
-    char *text;
+    g_autoptr(xmlDoc) copy = xmlCopyDoc(doc, 1);
 
     kmr_xml_drop_all(
         kmr_xml_child(xmlDocGetRootElement(copy), "devices"),
         "graphics | lease | (disk | serial | console | channel)/@type | "
         "(disk | serial | console | channel)/source");
-    text = kmr_edit_serialize(copy);
-    xmlFreeDoc(copy);
-    return text;
+    return kmr_edit_serialize(copy);
 }
 
 /* Fixes an error that needs no manual step. Returns true if it has done so. */
@@ -105,15 +102,17 @@ static bool apply_fix(struct draft *draft, const struct kmr_finding *finding,
                       bool allow_guest_changes,
                       struct kmr_ctl_conversion *result)
 {
-    g_autofree char *before = guest_view(draft->doc), *after = NULL;
-    bool visible;
-
-    if (!finding->error || !kmr_edit_is_automatic(finding->edits) ||
-        !kmr_edit_apply(finding->edits, draft->doc, finding->line)) {
+    if (!finding->error || !kmr_edit_is_automatic(finding->edits)) {
         return false;
     }
-    after = guest_view(draft->doc);
-    visible = g_strcmp0(before, after) != 0;
+    g_autofree char *before = guest_view(draft->doc);
+
+    if (!kmr_edit_apply(finding->edits, draft->doc, finding->line)) {
+        return false;
+    }
+    g_autofree char *after = guest_view(draft->doc);
+    bool visible = g_strcmp0(before, after) != 0;
+
     report(result, visible && !allow_guest_changes ? "ERROR" : "changed", draft,
            finding);
     if (visible && !strstr(result->hardware->str, finding->label)) {

@@ -6,13 +6,13 @@
 #include <unistd.h>
 
 #include <glib.h>
-#include <libxml/parser.h>
 
-#include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/convert.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
 
@@ -27,27 +27,20 @@ struct import {
     bool dry_run;
 };
 
-/* Returns the persistent definition of `vm`, or NULL after an error message. */
-static xmlDoc *read_from_libvirt(const char *vm)
+/* Of a domain in libvirt, this gets the persistent definition. */
+static kmr_err read_source(const char *source, bool from_libvirt,
+                           struct kmr_ctl_domain **ret_domain)
 {
-    g_autofree char *error = NULL;
-    xmlDoc *doc = NULL;
+    g_autoptr(xmlDoc) doc = NULL;
 
-    if (CATCH(&error, kmr_ctl_local_domain_xml(vm, false, &doc)) != 0) {
-        fprintf(stderr, "%s\n", error);
+    if (!from_libvirt) {
+        return kmr_ctl_error_prefix(kmr_ctl_domain_read_file(source,
+                                                             ret_domain),
+                                    "cannot read ");
     }
-    return doc;
-}
-
-static xmlDoc *read_from_file(const char *path)
-{
-    xmlDoc *doc =
-        xmlReadFile(path, NULL, XML_PARSE_NONET | XML_PARSE_NOWARNING);
-
-    if (!doc) {
-        fprintf(stderr, "cannot read %s as XML\n", path);
-    }
-    return doc;
+    TRY(kmr_ctl_local_domain_xml(source, false, &doc));
+    return kmr_ctl_domain_parse(kmr_ctl_keep(kmr_xml_dump(doc, NULL), g_free),
+                                source, ret_domain);
 }
 
 static void print_next_steps(const struct import *import)
@@ -124,29 +117,24 @@ static int import_main(const struct kmr_ctl_args *args)
     const char *source = args->operands[0];
     const char *output = kmr_ctl_command_value(args, "--output");
     /* An operand with a slash is a file; any other is a domain's name. */
-    bool from_libvirt = !strchr(source, '/'), ok = false;
-    xmlDoc *doc =
-        from_libvirt ? read_from_libvirt(source) : read_from_file(source);
-    g_autofree char *name = kmr_domxml_read_vm(xmlDocGetRootElement(doc));
+    bool from_libvirt = !strchr(source, '/');
+    struct kmr_ctl_domain *domain = NULL;
 
-    if (name) {
-        g_autofree char *path = g_strdup_printf(OUTPUT_DIR "/%s.xml", name);
-        const struct import import = {
-            .name = name,
-            .output = output ? output : path,
-            .dry_run = kmr_ctl_command_flag(args, "--dry-run"),
-            .from_libvirt = from_libvirt,
-            .replicated_disks = kmr_ctl_check_is_replicated(args),
-            .allow_guest_changes =
-                kmr_ctl_command_flag(args, "--allow-guest-changes"),
-        };
+    TRY(kmr_ctl_error_report(read_source(source, from_libvirt, &domain)));
+    const struct import import = {
+        .name = domain->vm,
+        .output =
+            output ? output : kmr_ctl_text(OUTPUT_DIR "/%s.xml", domain->vm),
+        .dry_run = kmr_ctl_command_flag(args, "--dry-run"),
+        .from_libvirt = from_libvirt,
+        .replicated_disks = kmr_ctl_check_is_replicated(args),
+        .allow_guest_changes =
+            kmr_ctl_command_flag(args, "--allow-guest-changes"),
+    };
 
-        ok = can_create(import.output) && convert(doc, &import);
-    } else if (doc) {
-        fprintf(stderr, "%s is not a domain with a valid <name>\n", source);
-    }
-    xmlFreeDoc(doc);
-    return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
+    return can_create(import.output) && convert(domain->root->doc, &import)
+               ? KMR_CTL_SUCCESS
+               : KMR_CTL_FAILED;
 }
 
 static const struct kmr_ctl_option import_options[] = {

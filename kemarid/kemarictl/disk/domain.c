@@ -11,6 +11,8 @@
 
 #define NVRAM_DEFAULT "/var/lib/libvirt/qemu/nvram/%s_VARS.fd"
 
+static thread_local int error_line;
+
 /* libvirt accepts capitals, and groups of one digit. */
 static char **read_macs(const xmlNode *root)
 {
@@ -112,32 +114,55 @@ static struct kmr_ctl_domain *wrap(struct kmr_domxml *dom)
     return kmr_ctl_keep(domain, (GDestroyNotify)kmr_ctl_domain_unref);
 }
 
+static kmr_err pass_on(int err, const struct kmr_domxml_error *error)
+{
+    if (!err) {
+        return 0;
+    }
+    error_line = error->line;
+    return kmr_ctl_fail(err, "%s",
+                        error->text[0] ? error->text : strerror(-err));
+}
+
+int kmr_ctl_domain_error_line(void)
+{
+    return error_line;
+}
+
+kmr_err kmr_ctl_domain_parse_bytes(const char *xml, size_t len,
+                                   const char *source,
+                                   struct kmr_ctl_domain **ret_domain)
+{
+    struct kmr_domxml_error error = {};
+    struct kmr_domxml *dom = NULL;
+
+    TRY(pass_on(kmr_domxml_read_text(xml, len, source, &dom, &error), &error));
+    *ret_domain = wrap(dom);
+    return 0;
+}
+
 kmr_err kmr_ctl_domain_parse(const char *xml, const char *source,
                              struct kmr_ctl_domain **ret_domain)
 {
-    struct kmr_domxml_error error = {};
-    struct kmr_domxml *dom;
-    int err = kmr_domxml_read_text(xml, strlen(xml), source, &dom, &error);
-
-    if (err) {
-        return kmr_ctl_fail(err, "%s", error.text);
-    }
-    *ret_domain = wrap(dom);
-    return 0;
+    return kmr_ctl_domain_parse_bytes(xml, strlen(xml), source, ret_domain);
 }
 
 kmr_err kmr_ctl_domain_read_file(const char *path,
                                  struct kmr_ctl_domain **ret_domain)
 {
     struct kmr_domxml_error error = {};
-    struct kmr_domxml *dom;
-    int err = kmr_domxml_read_file(path, &dom, &error);
+    struct kmr_domxml *dom = NULL;
 
-    if (err) {
-        return kmr_ctl_fail(err, "%s", error.text);
-    }
+    TRY(pass_on(kmr_domxml_read_file(path, &dom, &error), &error));
     *ret_domain = wrap(dom);
     return 0;
+}
+
+kmr_err kmr_ctl_domain_check_limits(const struct kmr_ctl_domain *domain)
+{
+    struct kmr_domxml_error error = {};
+
+    return pass_on(kmr_domxml_check_limits(domain->dom, &error), &error);
 }
 
 struct kmr_ctl_domain *kmr_ctl_domain_try(const char *xml)
@@ -209,12 +234,9 @@ void kmr_ctl_domain_set_replicated(struct kmr_ctl_domain *domain,
 
 kmr_err kmr_ctl_domain_refresh(struct kmr_ctl_domain *domain)
 {
-    struct kmr_domxml_error error;
-    int err = kmr_domxml_refresh(domain->dom, &error);
+    struct kmr_domxml_error error = {};
 
-    if (err) {
-        return kmr_ctl_fail(err, "%s", error.text);
-    }
+    TRY(pass_on(kmr_domxml_refresh(domain->dom, &error), &error));
     free_fields(domain);
     read_fields(domain);
     return 0;

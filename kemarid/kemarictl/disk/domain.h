@@ -47,9 +47,20 @@ struct kmr_ctl_domain {
 kmr_err kmr_ctl_domain_parse(const char *xml, const char *source,
                              struct kmr_ctl_domain **ret_domain);
 
+/* Does the same for a text that may be in UTF-16, or lack a final NUL. */
+kmr_err kmr_ctl_domain_parse_bytes(const char *xml, size_t len,
+                                   const char *source,
+                                   struct kmr_ctl_domain **ret_domain);
+
 /* Does the same for a file, and may also fail as open(2) does. */
 kmr_err kmr_ctl_domain_read_file(const char *path,
                                  struct kmr_ctl_domain **ret_domain);
+
+/* Fails with -E2BIG if the domain is too large for a definition. */
+kmr_err kmr_ctl_domain_check_limits(const struct kmr_ctl_domain *domain);
+
+/* Returns the line at which this module has last found an error, or 0. */
+int kmr_ctl_domain_error_line(void);
 
 /* Returns the parsed `xml`, or NULL if it is NULL or invalid. Sets no error. */
 struct kmr_ctl_domain *kmr_ctl_domain_try(const char *xml);
