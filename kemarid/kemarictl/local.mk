@@ -23,6 +23,7 @@ kemarictl_SOURCES = \
 	%D%/util/wait.c %D%/util/wait.h \
 	%D%/util/wrap.c %D%/util/wrap.h \
 	%D%/disk/backup_store.c %D%/disk/backup_store.h \
+	%D%/disk/backup_sums.c %D%/disk/backup_sums.h \
 	%D%/disk/chain.c %D%/disk/chain.h \
 	%D%/disk/digest.c %D%/disk/digest.h \
 	%D%/disk/disk_copy.c %D%/disk/disk_copy.h \

@@ -8,9 +8,9 @@
 #include <glib.h>
 #include <jansson.h>
 
-#include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/local_domain.h"
 
 #define TIMEOUT_MS 60000u
@@ -69,28 +69,19 @@ static kmr_err check_device(const char *vm, const char *alias,
 
 kmr_err kmr_ctl_transfer_roms_check(const char *vm)
 {
-    g_autofree char *emulator = NULL, *search = NULL;
-    xmlNode *devices;
-    xmlDoc *doc;
-    int err = 0;
+    struct kmr_ctl_domain *domain = NULL;
+    g_autofree char *search = NULL;
 
-    TRY(kmr_ctl_local_domain_full_xml(vm, &doc));
-    devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
-    emulator = kmr_xml_text(kmr_xml_child(devices, "emulator"));
-    if (kmr_ctl_program_run(KMR_ARGV(emulator ? emulator : "", "-L", "help"),
-                            NULL, TIMEOUT_MS, &search) != 0) {
-        err = -EIO;
-    }
-    for (xmlNode *n = xmlFirstElementChild(devices); n && !err;
-         n = xmlNextElementSibling(n)) {
-        char alias[256];
+    TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_FULL, &domain));
+    const char *emulator = domain->emulator ? domain->emulator : "";
 
-        if ((kmr_xml_is(n, "interface") || kmr_xml_is(n, "video")) &&
-            kmr_xml_prop(kmr_xml_child(n, "alias"), "name", alias,
-                         sizeof(alias))) {
-            err = check_device(vm, alias, search);
-        }
+    if (kmr_ctl_program_run(KMR_ARGV(emulator, "-L", "help"), NULL, TIMEOUT_MS,
+                            &search) != 0) {
+        return -EIO;
     }
-    xmlFreeDoc(doc);
-    return err;
+    KMR_XML_EACH(alias, domain->root,
+                 "(devices/interface | devices/video)/alias[@name]") {
+        TRY(check_device(vm, kmr_ctl_xml_str(alias, "@name"), search));
+    }
+    return 0;
 }

@@ -18,6 +18,8 @@
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/local_domain.h"
 
 #define MAGIC "LibvirtQemudSave"
@@ -66,18 +68,14 @@ static int write_xml(int fd, struct head *head, xmlDoc *doc)
 /* The cookie makes libvirt restore exactly the CPU features of the guest. */
 static kmr_err write_cookie(const char *vm, struct head *head)
 {
-    g_autofree char *cookie = NULL;
-    xmlNode *root;
-    xmlDoc *doc;
+    struct kmr_ctl_domain *domain = NULL;
 
-    TRY(kmr_ctl_local_domain_full_xml(vm, &doc));
-    root = xmlDocGetRootElement(doc);
-    xmlNodeSetName(root, BAD_CAST "cookie");
-    kmr_xml_drop_all(root, "@* | *[not(self::cpu[@check='full'])]");
-    cookie = kmr_xml_dump(doc, "UTF-8");
-    xmlFreeDoc(doc);
+    TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_FULL, &domain));
+    xmlNodeSetName(domain->root, BAD_CAST "cookie");
+    kmr_xml_drop_all(domain->root, "@* | *[not(self::cpu[@check='full'])]");
     head->cookie_offset = 1;
-    g_strlcpy(head->data + 1, cookie, sizeof(head->data) - 1);
+    g_strlcpy(head->data + 1, kmr_ctl_domain_dump(domain),
+              sizeof(head->data) - 1);
     return 0;
 }
 
@@ -120,40 +118,36 @@ static kmr_err edit(const char *vm, edit_fn apply, const xmlNode *operand,
 {
     g_autofree char *file = kmr_saved_state_path(vm);
     g_autofree struct head *head = g_new0(struct head, 1);
-    int fd = open(file, O_RDWR | O_CLOEXEC);
-    int err = fd < 0 || read(fd, head, sizeof(*head) - 1) < 0 ? -errno : 0;
-    xmlDoc *doc = err ? NULL : kmr_xml_parse(head->data, strlen(head->data));
-    bool changed = doc && apply(xmlDocGetRootElement(doc), operand);
-    bool known = doc && head->version == HEAD_VERSION &&
+    KMR_CTL_FD_AUTO int fd = open(file, O_RDWR | O_CLOEXEC);
+
+    if (fd < 0 || read(fd, head, sizeof(*head) - 1) < 0) {
+        return kmr_ctl_fail(-EIO, "cannot edit %s: %s", file, strerror(errno));
+    }
+    struct kmr_ctl_domain *domain = kmr_ctl_domain_try(head->data);
+    bool changed = domain && apply(domain->root, operand);
+    bool known = domain && head->version == HEAD_VERSION &&
                  memcmp(head->magic, MAGIC, sizeof(head->magic)) == 0;
 
-    if (known && changed) {
-        err = write_xml(fd, head, doc);
-    }
-    xmlFreeDoc(doc);
-    if (fd >= 0) {
-        close(fd);
-    }
-    if (!err && !known && (changed || !to_libvirt)) {
+    if (!known && (changed || !to_libvirt)) {
         return kmr_ctl_fail(-ENOTSUP,
                             "libvirt has saved %s in an unknown format; "
                             "to boot from the disks instead, delete %s",
                             vm, file);
     }
+    int err = changed ? write_xml(fd, head, domain->root->doc) : 0;
+
     return err ? kmr_ctl_fail(-EIO, "cannot edit %s: %s", file, strerror(-err))
                : 0;
 }
 
 /* Each NIC that may use vhost gets an empty <driver>, which changes nothing. */
-static bool add_drivers(xmlNode *root, const xmlNode *unused)
+static bool add_drivers(xmlNode *root, const xmlNode *)
 {
     bool added = false;
-    xmlNode *nic;
 
-    (void)unused;
-    while ((nic = kmr_xml_find(root,
-                               "devices/interface[@type!='user'][not(driver)]"
-                               "[starts-with(model/@type, 'virtio')]"))) {
+    KMR_XML_EACH(nic, root,
+                 "devices/interface[@type!='user'][not(driver)]"
+                 "[starts-with(model/@type, 'virtio')]") {
         xmlNewChild(nic, NULL, BAD_CAST "driver", NULL);
         added = true;
     }

@@ -7,7 +7,6 @@
 
 #include <glib.h>
 
-#include "hypervisor/xmltree.h"
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/convert.h"
 #include "kemarictl/disk/domain.h"
@@ -27,20 +26,15 @@ struct import {
     bool dry_run;
 };
 
-/* Of a domain in libvirt, this gets the persistent definition. */
 static kmr_err read_source(const char *source, bool from_libvirt,
                            struct kmr_ctl_domain **ret_domain)
 {
-    g_autoptr(xmlDoc) doc = NULL;
-
-    if (!from_libvirt) {
-        return kmr_ctl_error_prefix(kmr_ctl_domain_read_file(source,
-                                                             ret_domain),
-                                    "cannot read ");
+    if (from_libvirt) {
+        return kmr_ctl_local_domain_read(source, KMR_CTL_VIEW_NEXT_BOOT,
+                                         ret_domain);
     }
-    TRY(kmr_ctl_local_domain_xml(source, false, &doc));
-    return kmr_ctl_domain_parse(kmr_ctl_keep(kmr_xml_dump(doc, NULL), g_free),
-                                source, ret_domain);
+    return kmr_ctl_error_prefix(kmr_ctl_domain_read_file(source, ret_domain),
+                                "cannot read ");
 }
 
 static void print_next_steps(const struct import *import)

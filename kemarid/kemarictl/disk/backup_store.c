@@ -1,39 +1,28 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Names, checksums and removes the backups of a VM; see backup_store.h. */
+/* Names, creates and removes the backups of a VM; see backup_store.h. */
 #include "kemarictl/disk/backup_store.h"
 
 #include <errno.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
-#include <gnutls/crypto.h>
-
 #include "common/loop.h"
+#include "kemarictl/disk/backup_sums.h"
 #include "kemarictl/util/cleanup.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/util/fd.h"
-#include "kemarictl/util/format.h"
-#include "kemarictl/util/progress.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/scratch.h"
 #include "storage/filepoll.h"
 #include "storage/image.h"
 
 #define TIME_FORMAT "%Y%m%dT%H%M%SZ"
-#define TIME_PATTERN "[0-9]{8}T[0-9]{6}Z"
 #define TIME_LENGTH 16
-#define NAME_PATTERN TIME_PATTERN "-(full|inc|undo)"
 #define PARTIAL ".partial"
-#define SUMS "SHA256SUMS"
 #define BEGAN "began" /* The time in a name can be too late. */
-#define FORMAT "format"
-#define FORMAT_VERSION 1
-#define DIGEST_LENGTH 64
-#define QUIET_BYTES (256u << 20) /* Smaller files show no progress. */
 /* A file server may fail over or reboot in this time. */
 #define HUNG_MAX_S 180u
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
@@ -120,12 +109,12 @@ static GStrv list_matching(const char *directory, const char *pattern)
 
 GStrv kmr_ctl_backup_store_list(const char *store)
 {
-    return list_matching(store, TIME_PATTERN "-(full|inc)\\z");
+    return list_matching(store, KMR_CTL_BACKUP_TIME_PATTERN "-(full|inc)\\z");
 }
 
 GStrv kmr_ctl_backup_store_list_all(const char *store)
 {
-    return list_matching(store, NAME_PATTERN "\\z");
+    return list_matching(store, KMR_CTL_BACKUP_NAME_PATTERN "\\z");
 }
 
 bool kmr_ctl_backup_store_has(const char *store, const char *name)
@@ -137,7 +126,7 @@ bool kmr_ctl_backup_store_has(const char *store, const char *name)
 
 bool kmr_ctl_backup_store_is_name(const char *text)
 {
-    return matches(NAME_PATTERN "\\z", text);
+    return matches(KMR_CTL_BACKUP_NAME_PATTERN "\\z", text);
 }
 
 /* The file may have been saved by an editor. */
@@ -173,27 +162,14 @@ time_t kmr_ctl_backup_store_time(const char *store, const char *name)
                 : 0;
 }
 
-/* The checksums reveal a file FORMAT that is lost or unreadable. */
-static kmr_err check_format(const char *path)
-{
-    g_autofree char *what = g_strconcat("the backup ", path, NULL);
-    g_autofree char *version = QUIETLY(kmr_ctl_root_dir_read(path, FORMAT));
-
-    return kmr_ctl_format_check(what, version ? g_strchomp(version) : NULL,
-                                FORMAT_VERSION);
-}
-
 /* A backup of an unknown format may depend on any other one in its store. */
 static kmr_err check_all_formats(const char *store, GStrv names)
 {
-    int err = 0;
-
-    for (char **name = names; *name && !err; name++) {
-        g_autofree char *path = g_build_filename(store, *name, NULL);
-
-        err = check_format(path);
+    for (char **name = names; *name; name++) {
+        TRY(kmr_ctl_backup_sums_check_format(
+            kmr_ctl_text("%s/%s", store, *name)));
     }
-    return err;
+    return 0;
 }
 
 kmr_err kmr_ctl_backup_store_domain(const char *path,
@@ -202,7 +178,7 @@ kmr_err kmr_ctl_backup_store_domain(const char *path,
     g_autofree char *xml = NULL;
     struct kmr_domxml_error error;
 
-    TRY(check_format(path));
+    TRY(kmr_ctl_backup_sums_check_format(path));
     xml = kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_DOMAIN);
     if (xml &&
         kmr_domxml_read_text(xml, strlen(xml), path, ret_dom, &error) != 0) {
@@ -244,116 +220,22 @@ bool kmr_ctl_backup_store_is_foreign(const char *store,
     return foreign;
 }
 
-/* ---- Checksums ---- */
-
-/* Appends the line that sha256sum(1) would print for `name` in `directory`. */
-static kmr_err add_sum(GString *sums, const char *directory, const char *name)
-{
-    static guchar buffer[1 << 20];
-    g_autofree char *path = g_canonicalize_filename(name, directory);
-    g_autofree char *above = g_path_get_dirname(path);
-    guchar digest[DIGEST_LENGTH / 2];
-    gnutls_hash_hd_t hash;
-    g_autofree char *label = g_strconcat("checksumming ", path, NULL);
-    int fd = kmr_ctl_root_dir_open(above, basename(path)), err;
-    uint64_t done = 0;
-    struct stat status;
-    ssize_t bytes;
-
-    if (fd < 0) {
-        return fd;
-    }
-    /* GLib's SHA-256 does not use the CPU's instructions for it. */
-    if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
-        close(fd);
-        return kmr_ctl_error_file("checksum", path, -ENOTSUP);
-    }
-    while ((bytes = read(fd, buffer, sizeof(buffer))) > 0) {
-        gnutls_hash(hash, buffer, (size_t)bytes);
-        done += (uint64_t)bytes;
-        if (done > QUIET_BYTES && fstat(fd, &status) == 0) {
-            kmr_ctl_progress_bytes(label, done, (uint64_t)status.st_size);
-        }
-    }
-    err = bytes < 0 ? kmr_ctl_error_file("read", path, -errno) : 0;
-    close(fd);
-    gnutls_hash_deinit(hash, digest);
-    for (size_t i = 0; i < sizeof(digest); i++) {
-        g_string_append_printf(sums, "%02x", digest[i]);
-    }
-    g_string_append_printf(sums, "  %s\n", name);
-    return err;
-}
-
-/*
- * Gets the lines of the backup's checksums, and its parent's path or NULL. The
- * parent's line comes first and the domain's last, which reveals a truncation.
- */
-static kmr_err read_sums(const char *path, GStrv *ret_lines, char **ret_parent)
-{
-    bool full = kmr_ctl_backup_store_is_full(path);
-    g_autofree char *pattern =
-        g_strconcat(full ? "" : "\\w{64}  \\.\\./" NAME_PATTERN "/" SUMS "\n",
-                    "(\\w{64}  [\\w.-]+\n)+\\w{64}  " KMR_CTL_BACKUP_DOMAIN
-                    "\n\\z",
-                    NULL);
-    g_autofree char *text = NULL, *link = NULL, *parent = NULL;
-    g_auto(GStrv) lines = NULL;
-
-    TRY(check_format(path));
-    if (!(text = kmr_ctl_root_dir_read(path, SUMS))) {
-        return -EBADMSG;
-    }
-    if (matches(pattern, text)) {
-        lines = g_strsplit(g_strchomp(text), "\n", 0);
-        link = g_path_get_dirname(lines[0] + DIGEST_LENGTH + strlen("  "));
-        parent = full ? NULL : g_canonicalize_filename(link, path);
-    }
-    /* A parent is older, so a chain has no cycle. */
-    if (!lines || (parent && strcmp(basename(parent), basename(path)) >= 0)) {
-        return kmr_ctl_fail(-EBADMSG, "%s/" SUMS " is damaged", path);
-    }
-    *ret_lines = g_steal_pointer(&lines);
-    *ret_parent = g_steal_pointer(&parent);
-    return 0;
-}
+/* ---- Chains ---- */
 
 char *kmr_ctl_backup_store_parent(const char *store, const char *name)
 {
     g_autofree char *path = g_build_filename(store, name, NULL);
     g_autofree char *parent = NULL;
-    g_auto(GStrv) lines = NULL;
 
-    QUIETLY(read_sums(path, &lines, &parent));
+    QUIETLY(kmr_ctl_backup_sums_parent(path, &parent));
     return parent ? g_path_get_basename(parent) : NULL;
-}
-
-static kmr_err verify_chain(const char *directory)
-{
-    g_autofree char *parent = NULL;
-    g_auto(GStrv) lines = NULL;
-
-    printf("checking %s\n", directory);
-    TRY(read_sums(directory, &lines, &parent));
-    for (char **line = lines; *line; line++) {
-        const char *file = *line + DIGEST_LENGTH + strlen("  ");
-        g_autoptr(GString) sum = g_string_new("");
-
-        TRY(add_sum(sum, directory, file));
-        if (!g_str_has_prefix(sum->str, *line)) {
-            return kmr_ctl_fail(-EBADMSG,
-                                "%s/%s is damaged: its checksum has changed",
-                                directory, file);
-        }
-    }
-    return parent ? verify_chain(parent) : 0;
 }
 
 kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name)
 {
     g_autofree char *path = g_build_filename(store, name, NULL);
 
-    return verify_chain(path);
+    return kmr_ctl_backup_sums_verify(path);
 }
 
 /* The header tells only whether there is a backing image, and not which one. */
@@ -363,27 +245,27 @@ kmr_err kmr_ctl_backup_store_chain(const char *path, const char *target,
 {
     g_autofree char *file =
         g_strdup_printf("%s/%s" KMR_CTL_BACKUP_IMAGE_SUFFIX, path, target);
-    int fd = kmr_ctl_root_dir_open(path, basename(file)), err;
+    int fd = kmr_ctl_root_dir_open(path, basename(file));
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain =
         kmr_ctl_chain_new(fd, file, "qcow2");
     g_autofree char *parent = NULL;
-    g_auto(GStrv) lines = NULL;
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image image;
 
     TRY(MIN(fd, 0));
-    TRY(read_sums(path, &lines, &parent));
-    if ((err = kmr_image_inspect(file, "qcow2", 0, &image, why))) {
+    TRY(kmr_ctl_backup_sums_parent(path, &parent));
+    int err = kmr_image_inspect(file, "qcow2", 0, &image, why);
+
+    if (err) {
         return kmr_ctl_fail(err, "%s", why);
     }
     if (image.has_backing && !parent) {
         return kmr_ctl_fail(-EBADMSG, "%s is damaged: it names a backing image",
                             file);
     }
-    if (image.has_backing &&
-        (err = kmr_ctl_backup_store_chain(parent, target, &chain->backing,
-                                          ret_bytes))) {
-        return err;
+    if (image.has_backing) {
+        TRY(kmr_ctl_backup_store_chain(parent, target, &chain->backing,
+                                       ret_bytes));
     }
     *ret_chain = g_steal_pointer(&chain);
     *ret_bytes = image.virtual_bytes;
@@ -403,7 +285,7 @@ static void remove_matching(const char *store, const char *pattern)
 
 void kmr_ctl_backup_store_clean(const char *store)
 {
-    remove_matching(store, TIME_PATTERN ".*\\" PARTIAL "$");
+    remove_matching(store, KMR_CTL_BACKUP_TIME_PATTERN ".*\\" PARTIAL "$");
 }
 
 kmr_err kmr_ctl_backup_store_begin(const char *store, char **ret_path)
@@ -427,35 +309,10 @@ kmr_err kmr_ctl_backup_store_begin(const char *store, char **ret_path)
     kmr_ctl_backup_store_clean(store);
     TRY(kmr_ctl_root_dir_make(store));
     TRY(kmr_ctl_root_dir_make(path));
-    TRY(kmr_ctl_root_dir_write(path, FORMAT, G_STRINGIFY(FORMAT_VERSION) "\n"));
+    TRY(kmr_ctl_backup_sums_write_format(path));
     TRY(kmr_ctl_root_dir_write(path, BEGAN, began));
     *ret_path = g_steal_pointer(&path);
     return 0;
-}
-
-static kmr_err write_sums(const char *path, const char *parent)
-{
-    g_auto(GStrv) files = list_matching(path, "(?!" KMR_CTL_BACKUP_DOMAIN "$)");
-    g_autoptr(GString) sums = g_string_new("");
-    int err = 0;
-
-    if (parent) {
-        g_autofree char *link = g_build_filename("..", parent, SUMS, NULL);
-
-        err = add_sum(sums, path, link);
-    }
-    for (char **file = files; *file && !err; file++) {
-        KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(path, *file);
-
-        err = fd < 0           ? fd
-              : fsync(fd) != 0 ? kmr_ctl_error_file("flush", path, -errno)
-                               : add_sum(sums, path, *file);
-    }
-    if (err) {
-        return err;
-    }
-    TRY(add_sum(sums, path, KMR_CTL_BACKUP_DOMAIN));
-    return kmr_ctl_root_dir_write(path, SUMS, sums->str);
 }
 
 kmr_err kmr_ctl_backup_store_commit(const char *path,
@@ -467,19 +324,17 @@ kmr_err kmr_ctl_backup_store_commit(const char *path,
         g_strdup_printf("%s/%.*s%s", store, TIME_LENGTH, strrchr(path, '/') + 1,
                         suffixes[kind]);
 
-    TRY(write_sums(path, parent));
+    TRY(kmr_ctl_backup_sums_write(path, parent));
     TRY(kmr_ctl_root_dir_rename(store, basename(path), basename(final)));
     *ret_path = g_steal_pointer(&final);
     return 0;
 }
 
-/* An increment goes before its parent, so that each remaining backup works. */
 static bool is_intact(const char *store, const char *name)
 {
-    g_autofree char *error = NULL;
-
-    if (CATCH(&error, kmr_ctl_backup_store_verify(store, name)) != 0) {
-        fprintf(stderr, "kemarictl: %s; keeping an older chain\n", error);
+    if (kmr_ctl_backup_store_verify(store, name) != 0) {
+        fprintf(stderr, "kemarictl: %s; keeping an older chain\n",
+                kmr_ctl_last_error());
         return false;
     }
     return true;
@@ -509,7 +364,10 @@ static void need_parent(GHashTable *needed, const char *store, GStrv names,
     }
 }
 
-/* Returns what need not stay beside `keep` chains, each before its parent. */
+/*
+ * Returns what need not stay beside `keep` chains. An increment goes before its
+ * parent, so that each remaining backup works.
+ */
 static GStrv list_expired(const char *store, GStrv names, unsigned keep,
                           bool verify)
 {
@@ -558,6 +416,6 @@ kmr_err kmr_ctl_backup_store_prune(const char *store, unsigned keep)
         TRY(kmr_ctl_root_dir_rename(store, *name, partial));
     }
     /* Another site may be writing its next backup. */
-    remove_matching(store, NAME_PATTERN "\\" PARTIAL "$");
+    remove_matching(store, KMR_CTL_BACKUP_NAME_PATTERN "\\" PARTIAL "$");
     return 0;
 }

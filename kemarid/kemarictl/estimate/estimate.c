@@ -47,7 +47,7 @@ struct estimate {
 static void clear(struct estimate *estimate)
 {
     kmr_info_status_clear(&estimate->status);
-    xmlFreeDoc(estimate->observation.xml);
+
     g_clear_pointer(&estimate->nics, kmr_links_free);
     json_decref(estimate->prediction.links);
 }
@@ -89,13 +89,11 @@ static void add_link(struct estimate *estimate,
     struct kmr_ctl_cost_setup *setup = &estimate->prediction.setup;
     double used = used_bytes_per_s(estimate->status, peer->name), free_rate;
     struct kmr_ctl_link_probe probe;
-    g_autofree char *error = NULL;
 
-    if (CATCH(&error,
-              kmr_ctl_link_probe(estimate->status->node, peer, &probe)) != 0) {
+    if (kmr_ctl_link_probe(estimate->status->node, peer, &probe) != 0) {
         json_array_append_new(estimate->prediction.links,
                               json_pack("{s:s, s:s}", "node", peer->name,
-                                        "error", error));
+                                        "error", kmr_ctl_last_error()));
         return;
     }
     if (nic_mbit) {
@@ -125,7 +123,7 @@ static void predict(struct estimate *estimate, const GArray *samples,
 {
     const struct kmr_ctl_observation *guest = &estimate->observation;
     const struct kmr_config *config = kmr_ctl_settings();
-    uint32_t memory_mib = (uint32_t)(guest->memory_bytes / MIB);
+    uint32_t memory_mib = (uint32_t)(guest->domain->memory_bytes >> 20);
     struct kmr_vm_config vm = kmr_config_for_vm(config, guest->vm, memory_mib);
     unsigned nic_mbit =
         kmr_links_mbit(estimate->nics, kmr_links_choose(estimate->nics, 0));
@@ -136,7 +134,7 @@ static void predict(struct estimate *estimate, const GArray *samples,
         .kvm = guest->kvm,
         .replicated = replicated,
         .vcpus = guest->vcpus,
-        .memory_bytes = guest->memory_bytes,
+        .memory_bytes = (double)guest->domain->memory_bytes,
         .disk_bytes = guest->disk_bytes,
         .staging_bytes = vm.staging_mib * MIB,
         .shadow_bytes =
@@ -200,11 +198,10 @@ void kmr_ctl_estimate_briefly(const char *vm, bool replicated)
 {
     ESTIMATE_AUTO struct estimate estimate = { 0 };
     g_autoptr(GArray) samples = new_samples();
-    g_autofree char *error = NULL;
 
-    if (CATCH(&error, begin(&estimate, vm)) ||
-        CATCH(&error, watch(&estimate, 0, BRIEF_PAGES, false, samples))) {
-        printf("Estimate: none, because %s\n", error);
+    if (begin(&estimate, vm) != 0 ||
+        watch(&estimate, 0, BRIEF_PAGES, false, samples) != 0) {
+        printf("Estimate: none, because %s\n", kmr_ctl_last_error());
         return;
     }
     predict(&estimate, samples, replicated, BRIEF_LINKS);
@@ -245,7 +242,6 @@ static int estimate_main(const struct kmr_ctl_args *args)
                  : DEFAULT_S;
     ESTIMATE_AUTO struct estimate estimate = { 0 };
     g_autoptr(GArray) samples = new_samples();
-    g_autofree char *error = NULL;
 
     if (seconds == 0) {
         fputs("kemarictl: estimate needs a duration from 1s to 24h, such as "
@@ -253,15 +249,15 @@ static int estimate_main(const struct kmr_ctl_args *args)
               stderr);
         return KMR_CTL_USAGE;
     }
-    if (CATCH(&error, check_domain(vm)) ||
-        CATCH(&error, begin(&estimate, vm)) ||
-        CATCH(&error, watch(&estimate, seconds, SAMPLE_PAGES,
-                            args->format == KMR_CTL_TEXT, samples)) ||
-        CATCH(&error, check_domain(vm))) {
-        return kmr_ctl_error_exit_status(error);
+    if (check_domain(vm) != 0 || begin(&estimate, vm) != 0 ||
+        watch(&estimate, seconds, SAMPLE_PAGES, args->format == KMR_CTL_TEXT,
+              samples) != 0 ||
+        check_domain(vm) != 0) {
+        return kmr_ctl_error_exit_status(kmr_ctl_last_error());
     }
     predict(&estimate, samples,
-            kmr_ctl_storage_mode_choose(estimate.observation.xml) ==
+            kmr_ctl_storage_mode_choose(
+                estimate.observation.domain->root->doc) ==
                 KMR_CTL_STORAGE_REPLICATED,
             SIZE_MAX);
     if (args->format == KMR_CTL_TEXT) {

@@ -10,12 +10,12 @@
 #include <libvirt/libvirt.h>
 
 #include "common/clock.h"
-#include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/estimate/packet_ring.h"
 #include "kemarictl/estimate/ram_sample.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/local_domain.h"
 
 #define STATS_TIMEOUT_MS 60000u
@@ -23,40 +23,31 @@
 
 /* The output of `virsh domstats`. */
 struct counters {
-    char *text;
+    const char *text; /* a scratch value */
     double time_s;
 };
 
-static void clear_counters(struct counters *counters)
+/* Returns the value of GROUP.INDEX.NAME, or "". */
+static const char *text_of(const struct counters *counters, const char *group,
+                           unsigned index, const char *name)
 {
-    g_free(counters->text);
-}
-
-#define COUNTERS_AUTO __attribute__((cleanup(clear_counters)))
-
-/* Returns the value of GROUP.INDEX.NAME to g_free(), or NULL. */
-static char *text_of(const struct counters *counters, const char *group,
-                     unsigned index, const char *name)
-{
-    g_autofree char *key = g_strdup_printf(" %s.%u.%s=", group, index, name);
+    const char *key = kmr_ctl_text(" %s.%u.%s=", group, index, name);
     const char *at = strstr(counters->text, key);
 
-    return at ? g_strndup(at + strlen(key), strcspn(at + strlen(key), "\n"))
-              : NULL;
+    at = at ? at + strlen(key) : "";
+    return kmr_ctl_text("%.*s", (int)strcspn(at, "\n"), at);
 }
 
 static double number_of(const struct counters *counters, const char *group,
                         unsigned index, const char *name)
 {
-    g_autofree char *text = text_of(counters, group, index, name);
-
-    return text ? g_ascii_strtod(text, NULL) : 0;
+    return g_ascii_strtod(text_of(counters, group, index, name), NULL);
 }
 
 /* Returns the value of a key such as "block.count", or 0. */
 static unsigned count_of(const struct counters *counters, const char *name)
 {
-    g_autofree char *key = g_strdup_printf(" %s=", name);
+    const char *key = kmr_ctl_text(" %s=", name);
     const char *at = strstr(counters->text, key);
 
     return at ? (unsigned)g_ascii_strtoull(at + strlen(key), NULL, 10) : 0;
@@ -64,12 +55,14 @@ static unsigned count_of(const struct counters *counters, const char *name)
 
 static kmr_err read_counters(const char *vm, struct counters *ret_counters)
 {
+    char *text = NULL;
+
     if (kmr_ctl_program_virsh(KMR_ARGV("domstats", vm, "--raw", "--state",
                                        "--vcpu", "--interface", "--block"),
-                              NULL, STATS_TIMEOUT_MS,
-                              &ret_counters->text) != 0) {
+                              NULL, STATS_TIMEOUT_MS, &text) != 0) {
         return -EIO;
     }
+    ret_counters->text = kmr_ctl_keep(text, g_free);
     ret_counters->time_s = (double)kmr_now_us() / 1e6;
     return count_of(ret_counters, "state.state") == VIR_DOMAIN_RUNNING
                ? 0
@@ -92,7 +85,7 @@ static double rate_of(const struct counters both[2], const char *group,
 static void add_rates(const struct counters both[2],
                       struct kmr_ctl_cost_sample *sample)
 {
-    g_autofree char *timed = text_of(both, "vcpu", 0, "time");
+    bool timed = *text_of(both, "vcpu", 0, "time");
 
     for (unsigned i = 0; i < count_of(both, "net.count"); i++) {
         sample->packets_per_s += rate_of(both, "net", i, "tx.pkts");
@@ -119,20 +112,19 @@ static void add_rates(const struct counters both[2],
 }
 
 /* A volume or a network disk does not tell how much of it is in use. */
-static double disk_bytes(const xmlNode *domain, const struct counters *counters)
+static double disk_bytes(const struct kmr_ctl_domain *domain,
+                         const struct counters *counters)
 {
     double bytes = 0;
 
     for (unsigned i = 0; i < count_of(counters, "block.count"); i++) {
-        g_autofree char *name = text_of(counters, "block", i, "name");
-        g_autofree char *path = text_of(counters, "block", i, "path");
-        const xmlNode *disk =
-            name ? kmr_xml_findf(domain, "devices/disk[target/@dev='%s']", name)
-                 : NULL;
+        const char *path = text_of(counters, "block", i, "path");
+        const struct kmr_ctl_disk *disk =
+            kmr_ctl_domain_disk(domain, text_of(counters, "block", i, "name"));
         struct stat file;
 
-        if (disk && kmr_domxml_is_writable(disk)) {
-            bytes += path && stat(path, &file) == 0 && S_ISREG(file.st_mode)
+        if (disk && disk->writable) {
+            bytes += stat(path, &file) == 0 && S_ISREG(file.st_mode)
                          ? (double)file.st_blocks * S_BLKSIZE
                          : number_of(counters, "block", i, "capacity");
         }
@@ -143,41 +135,33 @@ static double disk_bytes(const xmlNode *domain, const struct counters *counters)
 kmr_err kmr_ctl_observation_begin(struct kmr_ctl_observation *observation)
 {
     const char *vm = observation->vm;
-    COUNTERS_AUTO struct counters counters = { 0 };
-    g_autofree char *kib = NULL;
-    const xmlNode *domain;
-    int err;
+    struct counters counters = {};
 
     TRY(read_counters(vm, &counters));
-    TRY(kmr_ctl_local_domain_full_xml(vm, &observation->xml));
-    if ((err = kmr_proc_of_domain(NULL, vm, NULL, &observation->qemu))) {
+    TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_FULL, &observation->domain));
+    int err = kmr_proc_of_domain(NULL, vm, NULL, &observation->qemu);
+
+    if (err) {
         return kmr_ctl_fail(err, "cannot find the QEMU of %s: %s", vm,
                             strerror(-err));
     }
-    domain = xmlDocGetRootElement(observation->xml);
-    kib = kmr_xml_text(kmr_xml_child(domain, "memory"));
-    observation->memory_bytes = kib ? g_ascii_strtod(kib, NULL) * 1024 : 0;
     observation->vcpus = MAX(count_of(&counters, "vcpu.current"), 1);
-    observation->disk_bytes = disk_bytes(domain, &counters);
-    observation->kvm = kmr_xml_prop_is(domain, "type", "kvm");
+    observation->disk_bytes = disk_bytes(observation->domain, &counters);
+    observation->kvm =
+        kmr_xml_prop_is(observation->domain->root, "type", "kvm");
     return 0;
 }
 
 /* Returns false if a NIC cannot be recorded. */
-static bool open_rings(xmlDoc *xml, GPtrArray *rings)
+static bool open_rings(const struct kmr_ctl_domain *domain, GPtrArray *rings)
 {
-    const xmlNode *domain = xmlDocGetRootElement(xml), *nic;
     bool all = true;
 
-    for (int i = 1; (nic = kmr_xml_findf(domain, "devices/interface[%d]", i));
-         i++) {
-        g_autofree char *device =
-            kmr_xml_text(kmr_xml_find(nic, "target/@dev"));
+    KMR_XML_EACH(nic, domain->root, "devices/interface") {
+        const char *device = kmr_ctl_xml_str(nic, "target/@dev");
+        bool direct = kmr_xml_prop_is(nic, "type", "direct");
         struct kmr_ctl_packet_ring *ring =
-            device
-                ? kmr_ctl_packet_ring_open(device, kmr_xml_prop_is(nic, "type",
-                                                                   "direct"))
-                : NULL;
+            *device ? kmr_ctl_packet_ring_open(device, direct) : NULL;
 
         if (ring) {
             g_ptr_array_add(rings, ring);
@@ -191,19 +175,17 @@ kmr_err kmr_ctl_observation_sample(
     const struct kmr_ctl_observation *observation, size_t pages,
     struct kmr_ctl_cost_sample *ret_sample)
 {
-    COUNTERS_AUTO struct counters before = { 0 }, after = { 0 };
+    KMR_CTL_SCRATCH_SCOPE;
+    struct counters both[2] = {};
     g_autoptr(GPtrArray) rings = g_ptr_array_new();
     struct kmr_ctl_cost_sample sample = { 0 };
-    int err = read_counters(observation->vm, &before), ram_err;
-    bool recorded;
 
-    if (err) {
-        return err;
-    }
-    recorded = open_rings(observation->xml, rings);
-    ram_err =
+    TRY(read_counters(observation->vm, &both[0]));
+    bool recorded = open_rings(observation->domain, rings);
+    int ram_err =
         kmr_ctl_ram_sample(observation->qemu.pid,
-                           (uint64_t)observation->memory_bytes, pages, &sample);
+                           observation->domain->memory_bytes, pages, &sample);
+
     for (unsigned i = 0; i < rings->len; i++) {
         kmr_ctl_packet_ring_finish(rings->pdata[i], &sample);
     }
@@ -218,8 +200,8 @@ kmr_err kmr_ctl_observation_sample(
                                 ? "its QEMU has no mappings of that size"
                                 : strerror(-ram_err));
     }
-    TRY(read_counters(observation->vm, &after));
-    add_rates((const struct counters[]){ before, after }, &sample);
+    TRY(read_counters(observation->vm, &both[1]));
+    add_rates(both, &sample);
     /* The worst case is one client that waits for each packet. */
     if (!recorded) {
         sample.bursts_per_s = sample.turns_per_s =

@@ -7,17 +7,16 @@
  * functions block, and follow error.h.
  */
 
-#include <libxml/tree.h>
-
 #include "common/proc.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/estimate/cost_model.h"
 #include "kemarictl/util/error.h"
 
 struct kmr_ctl_observation {
     const char *vm;
-    xmlDoc *xml; /* The caller frees it, also after a failure. */
+    struct kmr_ctl_domain *domain;
     struct kmr_proc qemu;
-    double memory_bytes, vcpus;
+    double vcpus;
     double disk_bytes; /* the data of the writable disks */
     bool kvm;
 };

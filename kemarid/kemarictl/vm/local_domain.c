@@ -69,12 +69,16 @@ static kmr_err query_state(const char *vm, enum kmr_ctl_run_state *ret_state)
           reason == VIR_DOMAIN_PAUSED_STARTING_UP))) {
         return -EAGAIN;
     }
-    *ret_state =
-        state == VIR_DOMAIN_SHUTOFF   ? KMR_CTL_RUN_OFF
-        : state == VIR_DOMAIN_RUNNING ? KMR_CTL_RUN_RUNNING
-        : state == VIR_DOMAIN_PAUSED && reason == VIR_DOMAIN_PAUSED_MIGRATION
-            ? KMR_CTL_RUN_RESTORED
-            : KMR_CTL_RUN_HALTED;
+    if (state == VIR_DOMAIN_SHUTOFF) {
+        *ret_state = KMR_CTL_RUN_OFF;
+    } else if (state == VIR_DOMAIN_RUNNING) {
+        *ret_state = KMR_CTL_RUN_RUNNING;
+    } else if (state == VIR_DOMAIN_PAUSED &&
+               reason == VIR_DOMAIN_PAUSED_MIGRATION) {
+        *ret_state = KMR_CTL_RUN_RESTORED;
+    } else {
+        *ret_state = KMR_CTL_RUN_HALTED;
+    }
     return 0;
 }
 
@@ -105,15 +109,17 @@ kmr_err kmr_ctl_local_domain_get(const char *vm,
                                  struct kmr_ctl_local_domain *ret_domain)
 {
     struct kmr_ctl_local_domain domain = { 0 };
-    int err = wait_for_state(vm, &domain.state);
-    int persistent = err ? err : kmr_ctl_local_domain_is(vm, "--persistent");
     struct kmr_proc proc;
+
+    TRY(wait_for_state(vm, &domain.state));
+    int persistent = kmr_ctl_local_domain_is(vm, "--persistent");
 
     if (persistent < 0) {
         return persistent;
     }
     domain.persistent = persistent;
-    err = kmr_proc_of_domain(NULL, vm, NULL, &proc);
+    int err = kmr_proc_of_domain(NULL, vm, NULL, &proc);
+
     /* libvirt is slow to notice that kemarid has killed a QEMU. */
     if (err == -ENOENT || err == -ESRCH) {
         domain.state = KMR_CTL_RUN_OFF;
@@ -125,22 +131,17 @@ kmr_err kmr_ctl_local_domain_get(const char *vm,
 }
 
 /* `option` may be NULL. */
-static kmr_err dump_xml(const char *vm, const char *option, xmlDoc **ret_doc)
+static kmr_err dump(const char *vm, const char *option,
+                    struct kmr_ctl_domain **ret_domain)
 {
     g_autofree char *out = NULL;
-    xmlDoc *doc;
 
     if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", "--security-info", "--domain",
                                        vm, option),
                               NULL, QUERY_TIMEOUT_MS, &out) != 0) {
         return -EIO;
     }
-    doc = kmr_xml_parse(out, strlen(out));
-    if (!doc) {
-        return kmr_ctl_fail(-EBADMSG, "virsh printed invalid XML for %s", vm);
-    }
-    *ret_doc = doc;
-    return 0;
+    return kmr_ctl_domain_parse(out, "libvirt's XML", ret_domain);
 }
 
 /*
@@ -148,43 +149,56 @@ static kmr_err dump_xml(const char *vm, const char *option, xmlDoc **ret_doc)
  * headers. Kemari never follows those (hypervisor/domfile_guard.h), so the
  * chains that QEMU already has open are copied from the `full` XML.
  */
-static void add_backing_chains(xmlDoc *doc, xmlDoc *full)
+static kmr_err add_backing_chains(struct kmr_ctl_domain *domain,
+                                  const struct kmr_ctl_domain *full)
 {
-    for (unsigned i = 1;; i++) {
-        g_autofree char *path = g_strdup_printf("devices/disk[%u]", i);
-        xmlNode *disk = kmr_xml_find(xmlDocGetRootElement(doc), path);
-        xmlNode *opened = kmr_xml_find(xmlDocGetRootElement(full), path);
-        xmlNode *chain = kmr_xml_child(opened, "backingStore");
+    KMR_CTL_EACH_DISK(disk, domain) {
+        const struct kmr_ctl_disk *opened =
+            kmr_ctl_domain_disk(full, disk->target);
 
-        if (!disk) {
-            return;
-        }
-        if (kmr_xml_child(chain, "source") &&
-            !kmr_xml_child(disk, "backingStore")) {
-            xmlAddChild(disk, xmlDocCopyNode(chain, doc, 1));
+        if (opened && opened->backing &&
+            !kmr_xml_child(disk->element, "backingStore")) {
+            xmlAddChild(disk->element, xmlDocCopyNode(opened->backing->element,
+                                                      domain->root->doc, 1));
         }
     }
+    return kmr_ctl_domain_refresh(domain);
+}
+
+kmr_err kmr_ctl_local_domain_read(const char *vm, enum kmr_ctl_domain_view view,
+                                  struct kmr_ctl_domain **ret_domain)
+{
+    struct kmr_ctl_domain *full = NULL;
+
+    if (view != KMR_CTL_VIEW_MIGRATABLE) {
+        return dump(vm, view == KMR_CTL_VIEW_FULL ? NULL : "--inactive",
+                    ret_domain);
+    }
+    TRY(dump(vm, NULL, &full));
+    TRY(dump(vm, "--migratable", ret_domain));
+    return add_backing_chains(*ret_domain, full);
+}
+
+static kmr_err copy_view(const char *vm, enum kmr_ctl_domain_view view,
+                         xmlDoc **ret_doc)
+{
+    struct kmr_ctl_domain *domain = NULL;
+
+    TRY(kmr_ctl_local_domain_read(vm, view, &domain));
+    *ret_doc = xmlCopyDoc(domain->root->doc, 1);
+    return 0;
 }
 
 kmr_err kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc)
 {
-    xmlDoc *full = NULL;
-    int err;
-
-    if (!live) {
-        return dump_xml(vm, "--inactive", ret_doc);
-    }
-    err = dump_xml(vm, NULL, &full);
-    if (!err && !(err = dump_xml(vm, "--migratable", ret_doc))) {
-        add_backing_chains(*ret_doc, full);
-    }
-    xmlFreeDoc(full);
-    return err;
+    return copy_view(vm,
+                     live ? KMR_CTL_VIEW_MIGRATABLE : KMR_CTL_VIEW_NEXT_BOOT,
+                     ret_doc);
 }
 
 kmr_err kmr_ctl_local_domain_full_xml(const char *vm, xmlDoc **ret_doc)
 {
-    return dump_xml(vm, NULL, ret_doc);
+    return copy_view(vm, KMR_CTL_VIEW_FULL, ret_doc);
 }
 
 kmr_err kmr_ctl_local_domain_qmp(const char *vm, const char *command,
@@ -229,9 +243,9 @@ kmr_err kmr_ctl_local_domain_shut_down(const char *vm)
     struct kmr_ctl_wait wait = { .timeout_ms = SHUTDOWN_TIMEOUT_MS };
     uint64_t press_ms = 0;
     enum kmr_ctl_run_state state = KMR_CTL_RUN_RUNNING;
-    int err;
 
-    while (!(err = wait_for_state(vm, &state)) && state != KMR_CTL_RUN_OFF) {
+    TRY(wait_for_state(vm, &state));
+    while (state != KMR_CTL_RUN_OFF) {
         if (!kmr_ctl_wait_next(&wait)) {
             return kmr_ctl_fail(
                 -ETIMEDOUT,
@@ -243,6 +257,7 @@ kmr_err kmr_ctl_local_domain_shut_down(const char *vm)
             QUIETLY(kmr_ctl_local_domain_run(KMR_ARGV("shutdown", vm), NULL));
             press_ms = kmr_now_ms() + POWER_BUTTON_MS;
         }
+        TRY(wait_for_state(vm, &state));
     }
-    return err;
+    return 0;
 }

@@ -13,6 +13,7 @@
 #include <jansson.h>
 #include <libxml/tree.h>
 
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/error.h"
 
 enum kmr_ctl_run_state {
@@ -38,13 +39,18 @@ kmr_err kmr_ctl_local_domain_get(const char *vm,
  */
 kmr_err kmr_ctl_local_domain_is(const char *vm, const char *filter);
 
-/*
- * Gets the XML of the `live` domain, or else that of its next boot, including
- * any passwords. Free the document with xmlFreeDoc().
- */
-kmr_err kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc);
+enum kmr_ctl_domain_view {
+    KMR_CTL_VIEW_NEXT_BOOT,
+    KMR_CTL_VIEW_MIGRATABLE, /* as it runs, fit for another host */
+    KMR_CTL_VIEW_FULL, /* with all that libvirt has found, such as the aliases */
+};
 
-/* Gets the live XML with all that libvirt has found, such as the aliases. */
+/* Gets a view of the domain, including any passwords. */
+kmr_err kmr_ctl_local_domain_read(const char *vm, enum kmr_ctl_domain_view view,
+                                  struct kmr_ctl_domain **ret_domain);
+
+/* These get a copy of a view's tree, for xmlFreeDoc(). */
+kmr_err kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc);
 kmr_err kmr_ctl_local_domain_full_xml(const char *vm, xmlDoc **ret_doc);
 
 /* Runs a QMP command. The optional `ret_result` receives a new reference. */

@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Writes and verifies the file SHA256SUMS of a backup; see backup_sums.h. */
+#include "kemarictl/disk/backup_sums.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include <gnutls/crypto.h>
+
+#include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/format.h"
+#include "kemarictl/util/progress.h"
+#include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/scratch.h"
+
+#define SUMS "SHA256SUMS"
+#define FORMAT "format"
+#define FORMAT_VERSION 1
+#define DIGEST_LENGTH 64
+#define QUIET_BYTES (256u << 20) /* Smaller files show no progress. */
+
+kmr_err kmr_ctl_backup_sums_write_format(const char *path)
+{
+    return kmr_ctl_root_dir_write(path, FORMAT,
+                                  G_STRINGIFY(FORMAT_VERSION) "\n");
+}
+
+/* The checksums reveal a file FORMAT that is lost or unreadable. */
+kmr_err kmr_ctl_backup_sums_check_format(const char *path)
+{
+    g_autofree char *what = g_strconcat("the backup ", path, NULL);
+    g_autofree char *version = QUIETLY(kmr_ctl_root_dir_read(path, FORMAT));
+
+    return kmr_ctl_format_check(what, version ? g_strchomp(version) : NULL,
+                                FORMAT_VERSION);
+}
+
+/* Appends the line that sha256sum(1) would print for `name` in `directory`. */
+static kmr_err add_sum(GString *sums, const char *directory, const char *name)
+{
+    static guchar buffer[1 << 20];
+    g_autofree char *path = g_canonicalize_filename(name, directory);
+    g_autofree char *above = g_path_get_dirname(path);
+    guchar digest[DIGEST_LENGTH / 2];
+    gnutls_hash_hd_t hash;
+    g_autofree char *label = g_strconcat("checksumming ", path, NULL);
+    int fd = kmr_ctl_root_dir_open(above, basename(path)), err;
+    uint64_t done = 0;
+    struct stat status;
+    ssize_t bytes;
+
+    if (fd < 0) {
+        return fd;
+    }
+    /* GLib's SHA-256 does not use the CPU's instructions for it. */
+    if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
+        close(fd);
+        return kmr_ctl_error_file("checksum", path, -ENOTSUP);
+    }
+    while ((bytes = read(fd, buffer, sizeof(buffer))) > 0) {
+        gnutls_hash(hash, buffer, (size_t)bytes);
+        done += (uint64_t)bytes;
+        if (done > QUIET_BYTES && fstat(fd, &status) == 0) {
+            kmr_ctl_progress_bytes(label, done, (uint64_t)status.st_size);
+        }
+    }
+    err = bytes < 0 ? kmr_ctl_error_file("read", path, -errno) : 0;
+    close(fd);
+    gnutls_hash_deinit(hash, digest);
+    for (size_t i = 0; i < sizeof(digest); i++) {
+        g_string_append_printf(sums, "%02x", digest[i]);
+    }
+    g_string_append_printf(sums, "  %s\n", name);
+    return err;
+}
+
+/*
+ * Gets the lines of the backup's checksums, and its parent's path or NULL. The
+ * parent's line comes first and the domain's last, which reveals a truncation.
+ */
+static kmr_err read_sums(const char *path, GStrv *ret_lines, char **ret_parent)
+{
+    bool full = kmr_ctl_backup_store_is_full(path);
+    g_autofree char *pattern = g_strconcat(
+        full ? ""
+             : "\\w{64}  \\.\\./" KMR_CTL_BACKUP_NAME_PATTERN "/" SUMS "\n",
+        "(\\w{64}  [\\w.-]+\n)+\\w{64}  " KMR_CTL_BACKUP_DOMAIN "\n\\z", NULL);
+    g_autofree char *text = NULL, *link = NULL, *parent = NULL;
+    g_auto(GStrv) lines = NULL;
+
+    TRY(kmr_ctl_backup_sums_check_format(path));
+    text = kmr_ctl_root_dir_read(path, SUMS);
+    if (!text) {
+        return -EBADMSG;
+    }
+    if (g_regex_match_simple(pattern, text, G_REGEX_ANCHORED | G_REGEX_RAW,
+                             0)) {
+        lines = g_strsplit(g_strchomp(text), "\n", 0);
+        link = g_path_get_dirname(lines[0] + DIGEST_LENGTH + strlen("  "));
+        parent = full ? NULL : g_canonicalize_filename(link, path);
+    }
+    /* A parent is older, so a chain has no cycle. */
+    if (!lines || (parent && strcmp(basename(parent), basename(path)) >= 0)) {
+        return kmr_ctl_fail(-EBADMSG, "%s/" SUMS " is damaged", path);
+    }
+    *ret_lines = g_steal_pointer(&lines);
+    *ret_parent = g_steal_pointer(&parent);
+    return 0;
+}
+
+kmr_err kmr_ctl_backup_sums_parent(const char *path, char **ret_parent)
+{
+    g_auto(GStrv) lines = NULL;
+
+    return read_sums(path, &lines, ret_parent);
+}
+
+kmr_err kmr_ctl_backup_sums_verify(const char *path)
+{
+    g_autofree char *parent = NULL;
+    g_auto(GStrv) lines = NULL;
+
+    printf("checking %s\n", path);
+    TRY(read_sums(path, &lines, &parent));
+    for (char **line = lines; *line; line++) {
+        const char *file = *line + DIGEST_LENGTH + strlen("  ");
+        g_autoptr(GString) sum = g_string_new("");
+
+        TRY(add_sum(sum, path, file));
+        if (!g_str_has_prefix(sum->str, *line)) {
+            return kmr_ctl_fail(-EBADMSG,
+                                "%s/%s is damaged: its checksum has changed",
+                                path, file);
+        }
+    }
+    return parent ? kmr_ctl_backup_sums_verify(parent) : 0;
+}
+
+kmr_err kmr_ctl_backup_sums_write(const char *path, const char *parent)
+{
+    g_auto(GStrv) files = kmr_ctl_root_dir_list(path);
+    g_autoptr(GString) sums = g_string_new("");
+
+    if (parent) {
+        TRY(add_sum(sums, path, kmr_ctl_text("../%s/" SUMS, parent)));
+    }
+    for (char **file = files; *file; file++) {
+        if (strcmp(*file, KMR_CTL_BACKUP_DOMAIN) == 0) {
+            continue;
+        }
+        KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(path, *file);
+
+        TRY(MIN(fd, 0));
+        if (fsync(fd) != 0) {
+            return kmr_ctl_error_file("flush", path, -errno);
+        }
+        TRY(add_sum(sums, path, *file));
+    }
+    TRY(add_sum(sums, path, KMR_CTL_BACKUP_DOMAIN));
+    return kmr_ctl_root_dir_write(path, SUMS, sums->str);
+}
