@@ -1,17 +1,27 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* A fake kemarid for test_kemarictl.py. It returns canned responses, or echoes
- * the arguments that it received. */
+/* A fake kemarid for the component tests. It returns canned responses, echoes
+ * the arguments that it received, or lets the test answer. */
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
 
 #include <glib.h>
+#include <jansson.h>
 
+#include "common/child.h"
 #include "common/ipc.h"
 #include "common/loop.h"
 #include "state/history_line.h"
 
 /* A test may put its own status here, in its private /run. */
 #define STATUS_FILE "/run/stub-status.json"
+/*
+ * A test that listens here answers all requests. It reads a JSON array of the
+ * arguments, and writes an array of the exit code, stdout and stderr.
+ */
+#define TEST_SOCKET "/run/stub.sock"
 
 static const char status[] =
     "{\"node\":\"node1\",\"quorate\":true,\"nodes\":[\"node1\",\"node2\"],"
@@ -58,6 +68,40 @@ static const char nodes[] =
     "nothing\"}]},"
     "\"node3\":null}}";
 
+static void on_answer(const struct kmr_child_result *result, void *client)
+{
+    json_auto_t *answer = json_loads(result->out, 0, NULL);
+    const char *out = "", *err = "the test has not answered";
+    int code = 1;
+
+    json_unpack(answer, "[iss]", &code, &out, &err);
+    kmr_ipc_reply(client, code, out, err);
+}
+
+/* A child waits for the answer, because a task may send requests of its own. */
+static void ask_test(struct kmr_ipc_client *client, int argc,
+                     const char *const *argv)
+{
+    static const struct sockaddr_un address = { AF_UNIX, TEST_SOCKET };
+    static const char *const cat[] = { "cat", NULL };
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    struct kmr_child_spec spec = { .argv = cat,
+                                   .input_fd = &fd,
+                                   .timeout_ms = KMR_CHILD_DEADLINE_MAX_MS,
+                                   .out_max = KMR_CHILD_OUTPUT_MAX };
+    json_auto_t *words = json_array();
+
+    for (int i = 0; i < argc; i++) {
+        json_array_append_new(words, json_string(argv[i]));
+    }
+    if (connect(fd, (const struct sockaddr *)&address, sizeof(address)) < 0 ||
+        json_dumpfd(words, fd, JSON_COMPACT) < 0 || shutdown(fd, SHUT_WR) < 0 ||
+        kmr_child_start(&spec, on_answer, client, NULL) < 0) {
+        kmr_ipc_reply(client, 1, "", "cannot ask the test");
+    }
+    close(fd);
+}
+
 static void on_request(struct kmr_ipc_client *client, int argc,
                        const char *const *argv, void *user)
 {
@@ -65,6 +109,10 @@ static void on_request(struct kmr_ipc_client *client, int argc,
     char echoed[1024] = "";
 
     (void)user;
+    if (access(TEST_SOCKET, F_OK) == 0) {
+        ask_test(client, argc, argv);
+        return;
+    }
     for (int i = 0; i < argc; i++) {
         size_t used = strlen(echoed);
 
