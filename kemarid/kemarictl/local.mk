@@ -52,6 +52,7 @@ kemarictl_SOURCES = \
 	%D%/vm/definition_file.c %D%/vm/definition_file.h \
 	%D%/vm/domain.c %D%/vm/domain.h \
 	%D%/vm/drained.c %D%/vm/drained.h \
+	%D%/vm/former.c %D%/vm/former.h \
 	%D%/vm/forward.c %D%/vm/forward.h \
 	%D%/vm/last_backup.c %D%/vm/last_backup.h \
 	%D%/vm/local_domain.c %D%/vm/local_domain.h \

@@ -80,17 +80,10 @@ static kmr_err time_out(struct kmr_ctl_vm *vm, const char *action)
 static kmr_err start_unpromoted(const struct adoption *adoption)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = PACEMAKER_TIMEOUT_MS };
-    struct kmr_ctl_vm_resource resource;
-    g_autofree char *clone = NULL;
 
-    TRY(kmr_ctl_vm_resource_find(adoption->vm->name, &resource));
-    clone = g_strconcat(resource.id, "-clone", NULL);
-    if (kmr_ctl_program_run(KMR_ARGV("crm_resource", "--resource", clone,
-                                     "--meta", "--set-parameter=target-role",
-                                     "--parameter-value=Unpromoted"),
-                            NULL, REQUEST_TIMEOUT_MS, NULL) != 0) {
-        return -EIO;
-    }
+    TRY(KMR_CTL_CLUSTER_CHANGE(&adoption->vm->cluster,
+                               kmr_ctl_vm_resource_unpromote,
+                               adoption->vm->name));
     while (kmr_ctl_wait_next(&wait)) {
         if (has_phase(ask_kemarid(adoption->vm), KMR_PHASE_IDLE)) {
             return 0;
@@ -105,7 +98,7 @@ static kmr_err promote(const struct adoption *adoption)
     struct kmr_ctl_wait wait = { .timeout_ms = PACEMAKER_TIMEOUT_MS };
     /* A boot that has ended before this belongs to another attempt. */
     long long began_us = (long long)kmr_now_us();
-    int err = kmr_ctl_vm_resource_enable(adoption->vm->name, true);
+    int err = kmr_ctl_vm_enable(adoption->vm, true);
 
     /* If this fails, Pacemaker's promote restores the guest. */
     if (!err && kmr_saved_state_exists(adoption->vm->name)) {
@@ -139,6 +132,17 @@ static kmr_err promote(const struct adoption *adoption)
 
 /* ---- The steps ---- */
 
+static kmr_err configure(xmlNode *config, const struct adoption *adoption)
+{
+    const char *vm = adoption->vm->name;
+
+    TRY(kmr_ctl_definition_set(config, adoption->plan.definition));
+    TRY(kmr_ctl_vm_resource_create(config, vm));
+    TRY(kmr_ctl_transfer_autostart_keep(config, &adoption->transfer));
+    return kmr_ctl_boot_time_allow(config, vm, NULL,
+                                   adoption->plan.method == KMR_CTL_ADOPT_SAVE);
+}
+
 static kmr_err create_resource(struct adoption *adoption)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
@@ -157,14 +161,9 @@ static kmr_err create_resource(struct adoption *adoption)
         return err;
     }
     puts("Creating the resource");
-    TRY(kmr_ctl_definition_set(adoption->plan.definition));
-    TRY(kmr_ctl_vm_resource_create(adoption->vm->name));
-    TRY(kmr_ctl_transfer_autostart_keep(transfer));
-    TRY(kmr_ctl_boot_time_allow(transfer->vm,
-                                adoption->plan.method == KMR_CTL_ADOPT_SAVE,
-                                NULL));
-    TRY(kmr_ctl_transfer_pin(transfer, adoption->vm->node,
-                             KMR_CTL_TRANSFER_TAKING));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&adoption->vm->cluster, configure, adoption));
+    TRY(kmr_ctl_transfer_pin(&adoption->vm->cluster, transfer,
+                             adoption->vm->node, KMR_CTL_TRANSFER_TAKING));
     TRY(kmr_ctl_transfer_store(transfer));
     return start_unpromoted(adoption);
 }
@@ -290,8 +289,8 @@ static kmr_err admit_others(struct kmr_ctl_operation *op)
     struct adoption *adoption = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
 
-    TRY(kmr_ctl_virtual_domain_end(vm->name));
-    TRY(kmr_ctl_transfer_end(&adoption->transfer));
+    TRY(kmr_ctl_virtual_domain_end(vm));
+    TRY(kmr_ctl_transfer_end(&vm->cluster, &adoption->transfer));
     TRY(kmr_ctl_vm_load(vm));
     op->await_protection = vm->resource.enabled && vm->resource.clone[0];
     if (!vm->resource.enabled) {
@@ -318,7 +317,7 @@ static kmr_err finish(struct kmr_ctl_operation *op)
     struct kmr_ctl_local_domain domain;
 
     puts("Starting a standby");
-    TRY(kmr_ctl_vm_resource_wait(vm, true, PACEMAKER_TIMEOUT_MS));
+    TRY(kmr_ctl_vm_await_resource(&op->vm, true, PACEMAKER_TIMEOUT_MS));
     TRY(kmr_ctl_local_domain_get(vm, &domain));
     if (!domain.managed) {
         return kmr_ctl_fail(-ESRCH, "%s has stopped; see `kemarictl events`",

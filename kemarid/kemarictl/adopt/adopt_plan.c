@@ -93,7 +93,8 @@ static kmr_err check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
 
     /* The view does not show a damaged definition. */
     if (vm->has_resource ||
-        QUIETLY(kmr_ctl_definition_load(vm->name, &definition)) != -ENOENT) {
+        QUIETLY(kmr_ctl_definition_load(vm->cluster.config, vm->name,
+                                        &definition)) != -ENOENT) {
         return kmr_ctl_fail(-EEXIST,
                             "the cluster already has a VM named %s; rename "
                             "the domain, or run: kemarictl undefine %s",
@@ -101,7 +102,9 @@ static kmr_err check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
     }
     TRY(kmr_ctl_release_check_site(vm));
     TRY(kmr_ctl_virtual_domain_check(vm, ret_replaced));
-    return kmr_ctl_vm_resource_choose_id(vm->name, *ret_replaced, ret_id);
+    *ret_id = g_strdup(kmr_ctl_vm_resource_choose_id(vm->cluster.config,
+                                                     vm->name, *ret_replaced));
+    return 0;
 }
 
 /* ---- The new definition ---- */
@@ -302,7 +305,8 @@ kmr_err kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
     TRY(kmr_ctl_definition_pin(plan->definition, NULL));
     TRY(kmr_ctl_definition_validate(plan->definition));
     TRY(kmr_ctl_definition_pin_check_tpm(plan->definition->xml));
-    TRY(kmr_ctl_definition_conflict_check(plan->definition));
+    TRY(kmr_ctl_definition_conflict_check(op->vm.cluster.config,
+                                          plan->definition));
     puts("Checking the nodes");
     TRY(kmr_ctl_precondition_require(KMR_CTL_OCCASION_ADOPT, vm,
                                      plan->definition->storage ==

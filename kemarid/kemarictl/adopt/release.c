@@ -51,7 +51,7 @@ kmr_err kmr_ctl_release_open(struct kmr_ctl_operation *op,
         return kmr_ctl_operation_refuse(op);
     }
     transfer->vm = vm->name;
-    err = kmr_ctl_transfer_open(transfer, vm->node);
+    err = kmr_ctl_transfer_open(&vm->cluster, transfer, vm->node);
     op->resuming = transfer->libvirt_xml;
     if (err) {
         return err;
@@ -94,7 +94,8 @@ static kmr_err check_cluster(struct kmr_ctl_vm *vm, char **ret_former)
     err = err ? err : kmr_ctl_virtual_domain_check(vm, ret_former);
     return err || !vm->resource.enabled || *ret_former
                ? err
-               : kmr_ctl_vm_resource_check_dependents(&vm->resource);
+               : kmr_ctl_vm_resource_check_dependents(vm->cluster.config,
+                                                      vm->resource.id);
 }
 
 static kmr_err check_domain(const struct kmr_ctl_definition *definition,
@@ -246,7 +247,8 @@ static kmr_err plan(struct kmr_ctl_operation *op,
     TRY(check_domain(vm->definition, domain));
     TRY(prepare_definition(release, vm->definition->xml));
     if (!former) {
-        TRY(kmr_ctl_transfer_autostart_get(transfer, vm->resource.id));
+        transfer->autostart =
+            kmr_ctl_transfer_had_autostart(vm->cluster.config, vm->resource.id);
     }
     printf("Plan: %s leaves the cluster, and becomes a plain libvirt domain on "
            "%s%s.\n",
@@ -360,13 +362,14 @@ static kmr_err stop_guest(struct release *release, struct kmr_ctl_vm *vm)
     TRY(kmr_ctl_transfer_save_resume(vm->name, KMR_CTL_RUN_HALTED));
     puts("Stopping the standby");
     /* The transfer is stored only when this node alone has the guest. */
-    TRY(kmr_ctl_transfer_pin(transfer, vm->node, KMR_CTL_TRANSFER_RETURNING));
+    TRY(kmr_ctl_transfer_pin(&vm->cluster, transfer, vm->node,
+                             KMR_CTL_TRANSFER_RETURNING));
     TRY(wait_until_alone(vm));
     kmr_ctl_interrupt_hold(true);
     if (!release->live_xml) {
         puts("Shutting the guest down");
         TRY(kmr_ctl_transfer_store(transfer));
-        return kmr_ctl_transfer_back_stop(transfer->vm);
+        return kmr_ctl_transfer_back_stop(vm);
     }
     TRY(reset_migration(transfer->vm));
     if (!release->migrates) {
@@ -397,10 +400,10 @@ static kmr_err outdate_others(const struct kmr_ctl_vm *vm)
 static kmr_err give_back(struct kmr_ctl_operation *op)
 {
     struct release *release = op->state;
-    const struct kmr_ctl_vm *vm = &op->vm;
+    struct kmr_ctl_vm *vm = &op->vm;
     const char *name = kmr_ctl_domain_name(vm->name);
 
-    TRY(release->done ? kmr_ctl_virtual_domain_end(vm->name)
+    TRY(release->done ? kmr_ctl_virtual_domain_end(vm)
                       : kmr_ctl_transfer_back_finish(op, &release->transfer));
     printf("%s is a plain libvirt domain on %s.\n", name, vm->node);
     for (unsigned i = 0; i < vm->replica_count; i++) {
@@ -435,7 +438,7 @@ static kmr_err run(struct kmr_ctl_operation *op)
         err = stop_guest(release, vm);
     } else if (!err) {
         err = vm->has_resource
-                  ? kmr_ctl_transfer_pin(transfer, vm->node,
+                  ? kmr_ctl_transfer_pin(&vm->cluster, transfer, vm->node,
                                          KMR_CTL_TRANSFER_RETURNING)
                   : 0;
         err = err ? err : kmr_ctl_nvram_fetch(vm);
@@ -445,11 +448,10 @@ static kmr_err run(struct kmr_ctl_operation *op)
     if (err && QUIETLY(kmr_ctl_local_domain_get(vm->name, &domain)) == 0 &&
         (domain.state == KMR_CTL_RUN_RUNNING ||
          !kmr_saved_state_exists(vm->name))) {
-        op->unfinished =
-            vm->has_resource
-                ? QUIETLY(kmr_ctl_virtual_domain_end(vm->name)) != 0
-                : transfer->virtual_domain;
-        QUIETLY(kmr_ctl_transfer_end(transfer));
+        op->unfinished = vm->has_resource
+                             ? QUIETLY(kmr_ctl_virtual_domain_end(vm)) != 0
+                             : transfer->virtual_domain;
+        QUIETLY(kmr_ctl_transfer_end(&vm->cluster, transfer));
     }
     if (err) {
         return err;

@@ -25,9 +25,9 @@
 #define STOP_TIMEOUT_MS 600000u
 #define CLOSE_TIMEOUT_MS 5000u
 
-kmr_err kmr_ctl_transfer_back_stop(const char *vm)
+kmr_err kmr_ctl_transfer_back_stop(struct kmr_ctl_vm *vm)
 {
-    int err = kmr_ctl_vm_resource_enable(vm, false);
+    int err = kmr_ctl_vm_enable(vm, false);
 
     if (err == -ENOENT) {
         return 0;
@@ -35,7 +35,7 @@ kmr_err kmr_ctl_transfer_back_stop(const char *vm)
     if (err) {
         return err;
     }
-    return kmr_ctl_vm_resource_wait(vm, false, STOP_TIMEOUT_MS);
+    return kmr_ctl_vm_await_resource(vm, false, STOP_TIMEOUT_MS);
 }
 
 /*
@@ -88,7 +88,7 @@ static kmr_err define(const struct kmr_ctl_transfer *transfer,
     return err;
 }
 
-static kmr_err start_in_libvirt(const struct kmr_ctl_vm *view,
+static kmr_err start_in_libvirt(struct kmr_ctl_vm *view,
                                 struct kmr_ctl_transfer *transfer, bool maps)
 {
     const char *vm = transfer->vm;
@@ -96,7 +96,7 @@ static kmr_err start_in_libvirt(const struct kmr_ctl_vm *view,
     int err = kmr_ctl_local_domain_get(vm, &domain);
 
     if (!err && domain.state == KMR_CTL_RUN_OFF) {
-        err = kmr_ctl_transfer_tpm_give_back(transfer);
+        err = kmr_ctl_transfer_tpm_give_back(view->cluster.config, transfer);
     }
     if (!err && domain.state == KMR_CTL_RUN_OFF && kmr_saved_state_exists(vm)) {
         err = restore(transfer, maps);
@@ -129,7 +129,7 @@ static kmr_err leave_cluster(struct kmr_ctl_operation *op,
     enum kmr_ctl_transfer_step first = kmr_ctl_transfer_is_pinned(transfer)
                                            ? KMR_CTL_TRANSFER_RETURNING
                                            : KMR_CTL_TRANSFER_REMOVING;
-    struct kmr_ctl_vm_resource resource;
+
     struct kmr_ctl_local_domain domain;
     int err;
 
@@ -138,9 +138,8 @@ static kmr_err leave_cluster(struct kmr_ctl_operation *op,
     /* From now on, kemarid does not begin to restore the saved state. */
     TRY(kmr_ctl_transfer_enter(transfer, first));
     TRY(kmr_ctl_local_domain_get(vm, &domain));
-    if (domain.managed &&
-        (QUIETLY(kmr_ctl_vm_resource_get(vm, &resource)) != 0 ||
-         resource.enabled)) {
+    if (domain.managed && (QUIETLY(kmr_ctl_vm_update_resource(&op->vm)) != 0 ||
+                           op->vm.resource.enabled)) {
         return kmr_ctl_fail(-EBUSY, "kemarid has started %s meanwhile", vm);
     }
     if (!domain.managed && domain.state == KMR_CTL_RUN_HALTED &&
@@ -148,17 +147,17 @@ static kmr_err leave_cluster(struct kmr_ctl_operation *op,
         return err;
     }
     puts("Stopping the resource");
-    TRY(kmr_ctl_transfer_back_stop(vm));
-    TRY(kmr_ctl_transfer_reserved_release(transfer));
+    TRY(kmr_ctl_transfer_back_stop(&op->vm));
+    TRY(kmr_ctl_transfer_reserved_release(op->vm.cluster.config, transfer));
     TRY(start_in_libvirt(&op->vm, transfer, false));
     kmr_ctl_transfer_tpm_end(transfer);
     puts("Removing the VM from the cluster");
     /* The pin is deleted with the resource. */
     TRY(kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_REMOVING));
-    TRY(kmr_ctl_vm_resource_delete(vm));
-    TRY(kmr_ctl_definition_remove(vm));
-    TRY(kmr_ctl_virtual_domain_end(vm));
-    TRY(kmr_ctl_transfer_end(transfer));
+    TRY(kmr_ctl_vm_delete_resource(&op->vm));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_definition_remove, vm));
+    TRY(kmr_ctl_virtual_domain_end(&op->vm));
+    TRY(kmr_ctl_transfer_end(&op->vm.cluster, transfer));
     op->unfinished = false;
     return 0;
 }
@@ -201,9 +200,10 @@ void kmr_ctl_transfer_back_resume(struct kmr_ctl_transfer *transfer,
 {
     g_autofree char *error = NULL;
 
-    if (CATCH(&error, kmr_ctl_vm_resource_enable(vm->name, false)) == 0 &&
+    if (CATCH(&error, kmr_ctl_vm_enable(vm, false)) == 0 &&
         wait_until_closed(vm) &&
-        CATCH(&error, kmr_ctl_transfer_reserved_release(transfer)) == 0) {
+        CATCH(&error, kmr_ctl_transfer_reserved_release(vm->cluster.config,
+                                                        transfer)) == 0) {
         CATCH(&error, start_in_libvirt(vm, transfer, true));
     }
     if (error) {

@@ -12,7 +12,7 @@
 #include "kemarictl/vm/transfer.h"
 
 /* Disables the VM's resource, if it has one, and waits for its stop. */
-kmr_err kmr_ctl_transfer_back_stop(const char *vm);
+kmr_err kmr_ctl_transfer_back_stop(struct kmr_ctl_vm *vm);
 
 /*
  * Resumes a guest that has migrated live, without waiting for Pacemaker's stop,

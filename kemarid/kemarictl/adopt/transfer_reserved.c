@@ -6,7 +6,7 @@
 #include "kemarictl/vm/definition.h"
 
 kmr_err kmr_ctl_transfer_reserved_release(
-    const struct kmr_ctl_transfer *transfer)
+    const xmlNode *config, const struct kmr_ctl_transfer *transfer)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
@@ -14,7 +14,7 @@ kmr_err kmr_ctl_transfer_reserved_release(
         return 0;
     }
     /* libvirt's XML is for the next boot, and may name other disks. */
-    QUIETLY(kmr_ctl_definition_load(transfer->vm, &definition));
+    QUIETLY(kmr_ctl_definition_load(config, transfer->vm, &definition));
     return kmr_ctl_reservation_run("release", definition
                                                   ? definition->xml
                                                   : transfer->libvirt_xml);

@@ -12,6 +12,6 @@
  * stopped, because each former owner is then stopped or fenced.
  */
 kmr_err kmr_ctl_transfer_reserved_release(
-    const struct kmr_ctl_transfer *transfer);
+    const xmlNode *config, const struct kmr_ctl_transfer *transfer);
 
 #endif

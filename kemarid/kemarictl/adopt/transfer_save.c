@@ -355,10 +355,11 @@ kmr_err kmr_ctl_transfer_save_resume(const char *vm,
 
 /* ---- Preparing kemarid's restore ---- */
 
-kmr_err kmr_ctl_transfer_save_prepare(const char *vm, const char *node)
+kmr_err kmr_ctl_transfer_save_prepare(const struct kmr_ctl_cluster *cluster,
+                                      const char *vm, const char *node)
 {
     struct kmr_ctl_transfer transfer = { .vm = vm };
-    int err = kmr_ctl_transfer_open(&transfer, node);
+    int err = kmr_ctl_transfer_open(cluster, &transfer, node);
 
     if (!err && kmr_ctl_transfer_goes_back(&transfer)) {
         err = kmr_ctl_fail(-EBUSY,

@@ -57,6 +57,7 @@ kmr_err kmr_ctl_transfer_save_resume(const char *vm,
                                      enum kmr_ctl_run_state state);
 
 /* Checks the state on this `node`, and prepares it for kemarid's restore. */
-kmr_err kmr_ctl_transfer_save_prepare(const char *vm, const char *node);
+kmr_err kmr_ctl_transfer_save_prepare(const struct kmr_ctl_cluster *cluster,
+                                      const char *vm, const char *node);
 
 #endif

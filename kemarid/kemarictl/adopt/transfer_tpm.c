@@ -49,7 +49,8 @@ static kmr_err move_state(const char *xml, const char *uuid)
     return kmr_ctl_tpm_image_erase(domain->tpm_image->element);
 }
 
-kmr_err kmr_ctl_transfer_tpm_give_back(const struct kmr_ctl_transfer *transfer)
+kmr_err kmr_ctl_transfer_tpm_give_back(const xmlNode *config,
+                                       const struct kmr_ctl_transfer *transfer)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     const char *uuid = uuid_with_tpm(transfer);
@@ -58,7 +59,7 @@ kmr_err kmr_ctl_transfer_tpm_give_back(const struct kmr_ctl_transfer *transfer)
     if (!uuid) {
         return 0;
     }
-    err = kmr_ctl_definition_get(transfer->vm, &definition);
+    err = kmr_ctl_definition_get(config, transfer->vm, &definition);
     if (err == -ENOENT) { /* The VM has not entered the cluster, or has left. */
         return 0;
     }

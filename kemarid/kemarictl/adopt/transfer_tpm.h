@@ -17,7 +17,8 @@
 kmr_err kmr_ctl_transfer_tpm_keep(const struct kmr_ctl_transfer *transfer);
 
 /* Moves the state from the image to swtpm's file. No QEMU may be running. */
-kmr_err kmr_ctl_transfer_tpm_give_back(const struct kmr_ctl_transfer *transfer);
+kmr_err kmr_ctl_transfer_tpm_give_back(const xmlNode *config,
+                                       const struct kmr_ctl_transfer *transfer);
 
 /* Deletes the copy, once the transfer has succeeded or is undone. */
 void kmr_ctl_transfer_tpm_end(const struct kmr_ctl_transfer *transfer);

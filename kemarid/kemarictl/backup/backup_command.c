@@ -88,13 +88,12 @@ static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
                     const struct kmr_ctl_vm *vm)
 {
     const char *node = kmr_ctl_vm_data_node(vm);
-    struct kmr_ctl_site site;
 
     if (kmr_throwaway_is(vm->name) ||
         (!vm->primary[0] &&
-         (kmr_ctl_pacemaker_target(vm->pair) == KMR_CTL_TARGET_NONE ||
-          (QUIETLY(kmr_ctl_site_record_load(vm->name, &site)) == 0 &&
-           !kmr_ctl_site_record_is_primary(&site))))) {
+         (kmr_ctl_pacemaker_target_of(&vm->cluster, vm->pair) ==
+              KMR_CTL_TARGET_NONE ||
+          (vm->has_site && !kmr_ctl_site_record_is_primary(&vm->site))))) {
         return false;
     }
     return node ? strcmp(node, vm->node) == 0
@@ -219,8 +218,9 @@ static kmr_err run(struct kmr_ctl_operation *op)
     if (label) {
         TRY(kmr_ctl_backup_label_set(store, name, label));
     }
-    TRY(kmr_ctl_last_backup_set(op->vm.name,
-                                kmr_ctl_backup_store_time(store, name)));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_last_backup_set,
+                               op->vm.name,
+                               kmr_ctl_backup_store_time(store, name)));
     return request->keep
                ? kmr_ctl_backup_store_prune(store, (unsigned)request->keep)
                : 0;

@@ -130,7 +130,7 @@ static kmr_err build_definition(struct kmr_ctl_operation *op)
     kmr_domxml_free(dom);
     TRY(kmr_ctl_definition_pin(new, NULL));
     TRY(kmr_ctl_definition_validate(new));
-    return kmr_ctl_definition_conflict_check(new);
+    return kmr_ctl_definition_conflict_check(op->vm.cluster.config, new);
 }
 
 /* ---- The images ---- */
@@ -214,16 +214,14 @@ static kmr_err check_name(const struct kmr_ctl_vm *vm)
     /* The view does not show a damaged definition. */
     if (!err && (vm->has_resource || vm->has_site || vm->primary[0] ||
                  domain.persistent || domain.state != KMR_CTL_RUN_OFF ||
-                 QUIETLY(kmr_ctl_definition_load(vm->name, &old)) != -ENOENT)) {
+                 QUIETLY(kmr_ctl_definition_load(vm->cluster.config, vm->name,
+                                                 &old)) != -ENOENT)) {
         return kmr_ctl_fail(-EEXIST,
                             "%s exists; choose a new name with --as, or "
                             "see: kemarictl restore --help",
                             vm->name);
     }
-    if (err) {
-        return err;
-    }
-    return kmr_ctl_vm_resource_check_id(vm->name, NULL);
+    return err;
 }
 
 static kmr_err check(struct kmr_ctl_operation *op)
@@ -271,7 +269,8 @@ static kmr_err run(struct kmr_ctl_operation *op)
     if (err) {
         return err;
     }
-    TRY(kmr_ctl_definition_set(recovery->definition));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_definition_set,
+                               recovery->definition));
     TRY(kmr_ctl_records_accept_images(vm));
     printf("%s is defined. To boot it, run: kemarictl start %s\n", vm->name,
            vm->name);

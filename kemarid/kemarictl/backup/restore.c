@@ -363,14 +363,14 @@ static kmr_err check_again(struct kmr_ctl_vm *vm,
                            const struct kmr_ctl_restore *restore)
 {
     g_autoptr(GString) losses = g_string_new(NULL);
-    struct kmr_ctl_vm_resource resource;
+
     g_auto(GStrv) lines = NULL;
     int err;
 
-    TRY(kmr_ctl_vm_resource_get(vm->name, &resource));
+    TRY(kmr_ctl_vm_update_resource(vm));
     TRY(kmr_ctl_vm_refresh(vm));
     /* Each boot changes the record, and outdates the comparison. */
-    if (resource.enabled || resource.active ||
+    if (vm->resource.enabled || vm->resource.active ||
         (restore->undo && vm->generation != restore->generation)) {
         return kmr_ctl_fail(
             -EBUSY, "%s was enabled during the restore; repeat the command",
@@ -496,7 +496,7 @@ kmr_err kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
     /* A node may have been lost since the plan. */
     err = err ? err : check_no_lost_writer(vm);
     if (!err && (err = stop_and_keep(vm, restore)) && enabled &&
-        QUIETLY(kmr_ctl_vm_resource_enable(vm->name, true)) == 0) {
+        QUIETLY(kmr_ctl_vm_enable(vm, true)) == 0) {
         printf("%s: the resource is enabled again\n", vm->name);
     }
     return kmr_ctl_error_prefix(err, "no disk was changed: ");
@@ -518,7 +518,9 @@ static bool replaces_nvram(const struct kmr_ctl_restore *restore)
 kmr_err kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
                                 const struct kmr_ctl_restore *restore)
 {
-    int err = kmr_ctl_vm_resource_set_restoring(vm->name, vm->node);
+    int err =
+        KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_set_restoring,
+                               vm->name, vm->node);
 
     /* A start may have come just before the parameter. */
     err = err ? err : check_again(vm, restore);
@@ -539,7 +541,9 @@ kmr_err kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
         TRY(kmr_ctl_nvram_replaced(vm));
     }
     TRY(kmr_ctl_restore_replicas_select(vm, restore->partial));
-    return kmr_ctl_vm_resource_set_restoring(vm->name, NULL);
+    return KMR_CTL_CLUSTER_CHANGE(&vm->cluster,
+                                  kmr_ctl_vm_resource_set_restoring, vm->name,
+                                  NULL);
 }
 
 void kmr_ctl_restore_clear(void *state)
@@ -592,7 +596,7 @@ static bool differs(struct kmr_ctl_operation *op, const xmlNode *disk,
 static bool is_doubtful(struct kmr_ctl_operation *op,
                         const struct kmr_ctl_restore *restore)
 {
-    time_t last = kmr_ctl_last_backup_get(op->vm.name);
+    time_t last = kmr_ctl_last_backup_time(op->vm.cluster.config, op->vm.name);
     g_autofree char *when = kmr_ctl_timestamp_rfc3339((double)last);
     bool found =
         last > kmr_ctl_backup_store_time(restore->store, restore->name);
@@ -687,7 +691,8 @@ static kmr_err check(struct kmr_ctl_operation *op)
     TRY(check_no_lost_writer(&op->vm));
     TRY(choose(op));
     g_strlcpy(op->record.undo, op->vm.unfinished.undo, sizeof(op->record.undo));
-    if ((err = CATCH(&obstacle, kmr_ctl_site_record_check_boot(vm))) &&
+    if ((err = CATCH(&obstacle,
+                     kmr_ctl_site_record_check_boot(&op->vm.cluster, vm))) &&
         op->vm.primary[0]) {
         return kmr_ctl_fail(err, "%s could not boot again: %s", vm, obstacle);
     }
@@ -731,7 +736,8 @@ static kmr_err announce_undo(struct kmr_ctl_operation *op)
         return err;
     }
     kmr_ctl_undo_point_advise(op, restore->undo);
-    return kmr_ctl_unfinished_record(&op->record);
+    return KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_record,
+                                  &op->record);
 }
 
 static kmr_err run(struct kmr_ctl_operation *op)
@@ -747,7 +753,8 @@ static kmr_err run(struct kmr_ctl_operation *op)
     op->unfinished = true;
     TRY(announce_undo(op));
     TRY(kmr_ctl_restore_replace(vm, restore));
-    if (CATCH(&obstacle, kmr_ctl_site_record_check_boot(vm->name)) != 0) {
+    if (CATCH(&obstacle,
+              kmr_ctl_site_record_check_boot(&op->vm.cluster, vm->name)) != 0) {
         printf("%s: restored from %s; it stays off: %s\n", vm->name,
                restore->name, obstacle);
     } else if (!(err = kmr_ctl_operation_boot(op))) {

@@ -116,5 +116,8 @@ kmr_err kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, bool partial)
                                    FORCE_BOOT_TIMEOUT_MS, NULL);
     }
     moved.origin = vm->node;
-    return needs_new_origin(vm) ? kmr_ctl_definition_set(&moved) : 0;
+    return needs_new_origin(vm)
+               ? KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_definition_set,
+                                        &moved)
+               : 0;
 }

@@ -47,9 +47,11 @@ static kmr_err step_down(struct kmr_ctl_vm *vm)
     TRY(kmr_ctl_site_ticket_revoke(vm->site.ticket));
     if (vm->unfinished.kind &
         (KMR_CTL_UNFINISHED_PROMOTE | KMR_CTL_UNFINISHED_DEMOTE)) {
-        TRY(kmr_ctl_unfinished_forget(vm->name));
+        TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_unfinished_forget,
+                                   vm->name));
     }
-    return kmr_ctl_site_record_save(&vm->site, KMR_CTL_SITE_SECONDARY);
+    return kmr_ctl_site_record_save(&vm->cluster, &vm->site,
+                                    KMR_CTL_SITE_SECONDARY);
 }
 
 static kmr_err check_copy(struct kmr_ctl_operation *op)
@@ -141,7 +143,7 @@ static kmr_err receive(struct kmr_ctl_operation *op)
         return err;
     }
     site->copied = copied;
-    err = kmr_ctl_site_record_save(site, site->role);
+    err = kmr_ctl_site_record_save(&op->vm.cluster, site, site->role);
     for (unsigned keep = CHAINS_KEPT; !err && copied && generation; keep = 0) {
         g_autofree char *store =
             kmr_ctl_site_record_store(site->incoming, generation);
@@ -164,12 +166,12 @@ static kmr_err run_sync(struct kmr_ctl_operation *op)
         return step_down(&op->vm);
     }
     /* The peer is back, and could be promoted from now on. */
-    err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_PRIMARY);
+    err = kmr_ctl_site_record_save(&op->vm.cluster, site, KMR_CTL_SITE_PRIMARY);
     /* The receiver checks the chain, without the slow link. */
     if (err || !op->vm.runs_here || (err = copy(op, true))) {
         return err;
     }
-    return kmr_ctl_site_record_save(site, site->role);
+    return kmr_ctl_site_record_save(&op->vm.cluster, site, site->role);
 }
 
 /* The node in charge of a VM runs it, or else is its first online host. */
@@ -183,12 +185,16 @@ static bool is_in_charge(G_GNUC_UNUSED const struct kmr_ctl_args *args,
 /* A guest that runs at both sites must wait for no lock, and for no copy. */
 static int stop_if_superseded(const struct kmr_ctl_args *args, const char *name)
 {
-    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name,
+                                             .cluster.without_quorum = true };
     g_autofree char *error = NULL;
     struct kmr_ctl_site peer;
 
     if (!kmr_ctl_command_flag(args, "--dry-run") &&
-        QUIETLY(kmr_ctl_site_record_load(name, &vm.site)) == 0 &&
+        QUIETLY(kmr_ctl_cluster_load(&vm.cluster, KMR_CTL_CLUSTER_CONFIG)) ==
+            0 &&
+        QUIETLY(kmr_ctl_site_record_load(vm.cluster.config, name, &vm.site)) ==
+            0 &&
         (kmr_ctl_site_record_is_primary(&vm.site) ||
          vm.site.role == KMR_CTL_SITE_DEMOTING) &&
         QUIETLY(kmr_ctl_site_record_peer(&vm.site, &peer)) == 0 &&
@@ -202,6 +208,7 @@ static int stop_if_superseded(const struct kmr_ctl_args *args, const char *name)
 static int for_each_vm(const struct kmr_ctl_args *args,
                        int (*step)(const struct kmr_ctl_args *, const char *))
 {
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
     json_auto_t *records = NULL;
     g_autofree char *error = NULL;
     const json_t *record;
@@ -211,7 +218,8 @@ static int for_each_vm(const struct kmr_ctl_args *args,
     if (args->operands[0]) {
         return step(args, args->operands[0]);
     }
-    CATCH(&error, kmr_ctl_site_record_list(&records));
+    CATCH(&error, kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
+    records = kmr_ctl_site_record_list(cluster.config);
     json_array_foreach(records, i, record) {
         KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = {
             .name = kmr_ctl_json_str(record, "vm")
@@ -296,18 +304,20 @@ static kmr_err demote(struct kmr_ctl_operation *op)
     }
     /* While the guest runs, a first copy proves the link and the chain. */
     if (site->role == KMR_CTL_SITE_STANDALONE) {
-        TRY(kmr_ctl_site_record_save(site, KMR_CTL_SITE_PRIMARY));
+        TRY(kmr_ctl_site_record_save(&op->vm.cluster, site,
+                                     KMR_CTL_SITE_PRIMARY));
     }
     if (ran) {
         TRY(copy(op, false));
     }
     /* The guest may move before it stops, so the data is checked again. */
-    TRY(kmr_ctl_site_record_save(site, KMR_CTL_SITE_DEMOTING));
+    TRY(kmr_ctl_site_record_save(&op->vm.cluster, site, KMR_CTL_SITE_DEMOTING));
     TRY(kmr_ctl_vm_stop(vm));
     TRY(kmr_ctl_vm_check_data(vm));
     TRY(copy(op, ran));
     TRY(kmr_ctl_site_ticket_revoke(site->ticket));
-    TRY(kmr_ctl_site_record_save(site, KMR_CTL_SITE_SECONDARY));
+    TRY(kmr_ctl_site_record_save(&op->vm.cluster, site,
+                                 KMR_CTL_SITE_SECONDARY));
     printf("%s is stopped, and the other site has all its data; run there: "
            "kemarictl site promote %s\n",
            vm->name, vm->name);

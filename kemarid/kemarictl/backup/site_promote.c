@@ -232,24 +232,28 @@ static kmr_err require_peer_unchanged(const struct kmr_ctl_site *site,
 }
 
 /* From now on, this site can only boot a copy that it has fully restored. */
-static kmr_err give_up_disks(struct kmr_ctl_site *site)
+static kmr_err give_up_disks(struct kmr_ctl_vm *vm)
 {
+    struct kmr_ctl_site *site = &vm->site;
+
     site->disks = 0;
     site->final[0] = '\0';
-    return kmr_ctl_site_record_save(site, KMR_CTL_SITE_PROMOTING);
+    return kmr_ctl_site_record_save(&vm->cluster, site, KMR_CTL_SITE_PROMOTING);
 }
 
 /* A generation in which no guest has run can be taken back. */
-static kmr_err withdraw(struct kmr_ctl_site *site)
+static kmr_err withdraw(struct kmr_ctl_vm *vm)
 {
+    struct kmr_ctl_site *site = &vm->site;
+
     site->generation = site->disks;
-    return kmr_ctl_site_record_save(site, KMR_CTL_SITE_SECONDARY);
+    return kmr_ctl_site_record_save(&vm->cluster, site, KMR_CTL_SITE_SECONDARY);
 }
 
 /* Each site writes before it reads, so one of two rivals sees the other. */
-static kmr_err claim(struct kmr_ctl_site *site,
-                     const struct promotion *promotion)
+static kmr_err claim(struct kmr_ctl_vm *vm, const struct promotion *promotion)
 {
+    struct kmr_ctl_site *site = &vm->site;
     json_int_t known = MAX(promotion->peer.generation, promotion->received);
 
     /* The other site may have come back during the restore. */
@@ -258,7 +262,7 @@ static kmr_err claim(struct kmr_ctl_site *site,
     kmr_ctl_interrupt_hold(true);
     /* The clock orders two promotions that could not see each other. */
     site->generation = MAX(MAX(known, site->generation) + 1, time(NULL));
-    TRY(kmr_ctl_site_record_save(site, KMR_CTL_SITE_PROMOTING));
+    TRY(kmr_ctl_site_record_save(&vm->cluster, site, KMR_CTL_SITE_PROMOTING));
     return require_peer_unchanged(site, &promotion->peer);
 }
 
@@ -268,12 +272,12 @@ static kmr_err take_over(struct kmr_ctl_vm *vm, struct promotion *promotion)
 
     if (promotion->copy.name &&
         ((err = kmr_ctl_restore_stage(vm, &promotion->copy)) ||
-         (err = give_up_disks(&vm->site)) ||
+         (err = give_up_disks(vm)) ||
          (err = kmr_ctl_restore_replace(vm, &promotion->copy)))) {
         return err;
     }
-    if ((err = claim(&vm->site, promotion))) {
-        QUIETLY(withdraw(&vm->site));
+    if ((err = claim(vm, promotion))) {
+        QUIETLY(withdraw(vm));
         return err;
     }
     vm->site.disks = vm->site.generation;
@@ -292,9 +296,10 @@ static kmr_err promote(struct kmr_ctl_operation *op)
     }
     op->unfinished = true;
     site->final[0] = '\0';
-    TRY(kmr_ctl_site_record_save(site, promotion->lossless
-                                           ? KMR_CTL_SITE_PRIMARY
-                                           : KMR_CTL_SITE_STANDALONE));
+    TRY(kmr_ctl_site_record_save(&op->vm.cluster, site,
+                                 promotion->lossless
+                                     ? KMR_CTL_SITE_PRIMARY
+                                     : KMR_CTL_SITE_STANDALONE));
     TRY(kmr_ctl_site_ticket_grant(site->ticket));
     TRY(kmr_ctl_operation_boot(op));
     printf("%s runs at this site\n", site->vm);
@@ -348,16 +353,19 @@ static kmr_err cancel(struct kmr_ctl_operation *op)
     int err;
 
     if (op->vm.resource.restoring[0] &&
-        ((err = give_up_disks(site)) ||
-         (err = kmr_ctl_vm_resource_set_restoring(site->vm, NULL)))) {
+        ((err = give_up_disks(&op->vm)) ||
+         (err = KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster,
+                                       kmr_ctl_vm_resource_set_restoring,
+                                       site->vm, NULL)))) {
         return err;
     }
     if (op->vm.definition) {
         kmr_ctl_restore_image_remove_unpacked(op->vm.definition->xml);
     }
     /* The promotion may have stored a role, but not published it. */
-    err = takes_over(site) ? withdraw(site)
-                           : kmr_ctl_site_record_save(site, site->role);
+    err = takes_over(site)
+              ? withdraw(&op->vm)
+              : kmr_ctl_site_record_save(&op->vm.cluster, site, site->role);
     if (!err) {
         printf("%s: this site is %s\n", site->vm,
                kmr_ctl_site_record_role(site));

@@ -55,10 +55,10 @@ static kmr_err require_two_directories(const struct kmr_ctl_site *site)
 }
 
 /* The demotion of one VM would stop all others that have its ticket. */
-static kmr_err require_own_ticket(const struct kmr_ctl_site *site)
+static kmr_err require_own_ticket(const xmlNode *config,
+                                  const struct kmr_ctl_site *site)
 {
-    json_auto_t *records = NULL;
-    int err = kmr_ctl_site_record_list(&records);
+    json_auto_t *records = kmr_ctl_site_record_list(config);
     const json_t *record;
     bool held;
     size_t i;
@@ -70,9 +70,6 @@ static kmr_err require_own_ticket(const struct kmr_ctl_site *site)
                 -EEXIST, "the ticket %s belongs to %s; give each VM its own",
                 site->ticket, kmr_ctl_json_str(record, "vm"));
         }
-    }
-    if (err) {
-        return err;
     }
     return kmr_ctl_site_ticket_held(site->ticket, false, &held);
 }
@@ -138,7 +135,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         g_strlcpy(site->ticket, ticket ? ticket : vm, sizeof(site->ticket));
     }
     TRY(kmr_ctl_restore_check_vm(&op->vm));
-    TRY(require_own_ticket(site));
+    TRY(require_own_ticket(op->vm.cluster.config, site));
     TRY(set_directory(operands[1], vm, site->incoming, sizeof(site->incoming)));
     TRY(set_directory(operands[2], vm, site->outgoing, sizeof(site->outgoing)));
     if (strcmp(site->incoming, site->outgoing) == 0) {
@@ -161,22 +158,28 @@ static kmr_err set_up(struct kmr_ctl_operation *op)
     struct kmr_ctl_site *site = &op->vm.site;
 
     if (site->unconfirmed) {
-        return kmr_ctl_site_record_confirm(site, op->args->operands[1],
-                                           op->args->operands[2]);
+        TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_site_record_confirm,
+                                   site, op->args->operands[1],
+                                   op->args->operands[2]));
+        printf("%s: the record is confirmed; this site is %s\n", site->vm,
+               kmr_ctl_site_record_role(site));
+        return 0;
     }
     TRY(kmr_ctl_root_dir_make(site->incoming));
     TRY(kmr_ctl_root_dir_make(site->outgoing));
     TRY(require_two_directories(site));
-    TRY(kmr_ctl_vm_resource_create(op->vm.name));
-    TRY(kmr_ctl_vm_resource_get(op->vm.name, resource));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_vm_resource_create,
+                               op->vm.name));
+    TRY(kmr_ctl_vm_update_resource(&op->vm));
     /* Without the ticket, the constraint would stop the guest. */
     if (kmr_ctl_site_record_is_primary(site)) {
         TRY(kmr_ctl_site_ticket_grant(site->ticket));
     }
-    TRY(kmr_ctl_site_ticket_require(site->ticket, resource->clone[0]
-                                                      ? resource->clone
-                                                      : resource->id));
-    TRY(kmr_ctl_site_record_save(site, site->role));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_site_ticket_require,
+                               site->ticket,
+                               resource->clone[0] ? resource->clone
+                                                  : resource->id));
+    TRY(kmr_ctl_site_record_save(&op->vm.cluster, site, site->role));
     puts("On each host, run: systemctl enable --now kemari-site.timer");
     return 0;
 }

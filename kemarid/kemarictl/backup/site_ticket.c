@@ -105,14 +105,12 @@ kmr_err kmr_ctl_site_ticket_revoke(const char *ticket)
     return change(KMR_ARGV("booth", "revoke", ticket), ticket, false);
 }
 
-kmr_err kmr_ctl_site_ticket_require(const char *ticket, const char *resource)
+kmr_err kmr_ctl_site_ticket_require(xmlNode *config, const char *ticket,
+                                    const char *resource)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-
-    TRY(kmr_ctl_cib_read(&cib));
-    kmr_ctl_cib_put(kmr_xml_child(cib.config, "constraints"),
+    kmr_ctl_cib_put(kmr_xml_child(config, "constraints"),
                     "<rsc_ticket id='kemari-ticket-%s' rsc='%s' ticket='%s' "
                     "loss-policy='stop'/>",
                     resource, resource, ticket);
-    return kmr_ctl_cib_commit(&cib);
+    return 0;
 }

@@ -9,6 +9,8 @@
 
 #include <stdbool.h>
 
+#include <libxml/tree.h>
+
 #include "kemarictl/util/error.h"
 
 /*
@@ -25,6 +27,7 @@ kmr_err kmr_ctl_site_ticket_grant(const char *ticket);
 kmr_err kmr_ctl_site_ticket_revoke(const char *ticket);
 
 /* Lets `resource` run only while this site holds the ticket. */
-kmr_err kmr_ctl_site_ticket_require(const char *ticket, const char *resource);
+kmr_err kmr_ctl_site_ticket_require(xmlNode *config, const char *ticket,
+                                    const char *resource);
 
 #endif

@@ -306,7 +306,8 @@ static kmr_err record_definition(struct kmr_ctl_operation *op)
 {
     g_snprintf(op->record.finish, sizeof(op->record.finish),
                "kemarictl start %s", op->vm.name);
-    return kmr_ctl_unfinished_record(&op->record);
+    return KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_record,
+                                  &op->record);
 }
 
 kmr_err kmr_ctl_create_start(struct kmr_ctl_operation *op)
@@ -322,7 +323,8 @@ kmr_err kmr_ctl_create_start(struct kmr_ctl_operation *op)
         (!op->record.kind && !vm->has_resource && vm->generation == 0 &&
          (err = provide(vm, true))) ||
         (err = kmr_ctl_precondition_establish()) ||
-        (err = kmr_ctl_vm_resource_create(vm->name)) ||
+        (err = KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_create,
+                                      vm->name)) ||
         (err = kmr_ctl_vm_clear_failures(vm)) ||
         (err = kmr_ctl_operation_boot(op))) {
         return err;

@@ -44,20 +44,6 @@ struct request {
 
 /* ---- The storage mode ---- */
 
-static kmr_err check_origin(const char *node)
-{
-    g_autofree char *path =
-        g_strdup_printf("/cib/configuration/nodes/node[@uname='%s']", node);
-    xmlDoc *doc = NULL;
-    int err = kmr_ctl_cib_query(path, &doc);
-
-    if (!err && !kmr_xml_child(xmlDocGetRootElement(doc), "node")) {
-        err =
-            kmr_ctl_fail(-EINVAL, "--origin: the cluster has no node %s", node);
-    }
-    xmlFreeDoc(doc);
-    return err;
-}
 
 /* An option that is not given keeps its present value. */
 static kmr_err choose_storage(const struct kmr_ctl_operation *op,
@@ -87,7 +73,12 @@ static kmr_err choose_storage(const struct kmr_ctl_operation *op,
     new->origin = g_strdup(origin               ? origin
                            : old && old->origin ? old->origin
                                                 : op->vm.node);
-    return origin ? check_origin(origin) : 0;
+    if (origin && !kmr_xml_findf(op->vm.cluster.config,
+                                 "nodes/node[@uname='%s']", origin)) {
+        return kmr_ctl_fail(-EINVAL, "--origin: the cluster has no node %s",
+                            origin);
+    }
+    return 0;
 }
 
 /* ---- Changes of an existing definition ---- */
@@ -267,7 +258,8 @@ static kmr_err check_old(struct kmr_ctl_operation *op)
     int err =
         vm->definition
             ? 0
-            : CATCH(&error, kmr_ctl_definition_get(vm->name, &vm->definition));
+            : CATCH(&error, kmr_ctl_definition_get(vm->cluster.config, vm->name,
+                                                   &vm->definition));
 
     /* A damaged definition cannot supply the storage mode. */
     if (err && err != -ENOENT &&
@@ -288,7 +280,7 @@ static kmr_err check_old(struct kmr_ctl_operation *op)
     if (op->resuming && kmr_ctl_create_is_new(op)) {
         g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
     }
-    return vm->has_resource ? 0 : kmr_ctl_vm_resource_check_id(vm->name, NULL);
+    return 0;
 }
 
 /* Returns the file of the TPM state image to g_free(), or NULL. */
@@ -386,7 +378,8 @@ static kmr_err check(struct kmr_ctl_operation *op)
          (err = kmr_ctl_create_convert(op, new, request->input.installs))) ||
         (err = pin(new, vm->definition)) ||
         (vm->definition && (err = check_change(vm, new))) ||
-        (err = kmr_ctl_definition_conflict_check_edit(new, vm->definition)) ||
+        (err = kmr_ctl_definition_conflict_check_edit(vm->cluster.config, new,
+                                                      vm->definition)) ||
         (!kmr_ctl_command_flag(op->args, "--force") &&
          (err = kmr_ctl_host_memory_check_typo(vm->definition, new))) ||
         (err = kmr_ctl_host_memory_check(vm, new)) ||
@@ -412,35 +405,42 @@ static kmr_err check(struct kmr_ctl_operation *op)
     return 0;
 }
 
+static kmr_err put_definition(xmlNode *config, const struct kmr_ctl_vm *vm,
+                              const struct kmr_ctl_definition *new,
+                              bool *ret_pending)
+{
+    /* The next boot may follow a failure, without `kemarictl start`. */
+    TRY(kmr_ctl_boot_time_allow(config, vm->name, kmr_ctl_domain_try(new->xml),
+                                false));
+    if (vm->primary[0] && vm->has_resource && vm->definition &&
+        !vm->definition->file) {
+        TRY(kmr_ctl_pending_edit_note(config, vm->name, vm->definition->xml,
+                                      new->xml, ret_pending));
+    }
+    return kmr_ctl_definition_set(config, new);
+}
+
 static kmr_err store(struct kmr_ctl_operation *op)
 {
     struct request *request = op->state;
-    const struct kmr_ctl_vm *vm = &op->vm;
+    struct kmr_ctl_vm *vm = &op->vm;
     bool pending = false;
-    int err = 0;
 
-    /* The next boot may follow a failure, without `kemarictl start`. */
-    if (request->new && op->vm.has_resource) {
-        err = kmr_ctl_boot_time_prepare(op->vm.name, request->new->xml);
+    if (request->starts) {
+        TRY(kmr_ctl_create_images(op, request->new));
     }
-    if (request->new && !err && vm->primary[0] && vm->has_resource &&
-        vm->definition && !vm->definition->file) {
-        err = kmr_ctl_pending_edit_note(vm->name, vm->definition->xml,
-                                        request->new->xml, &pending);
+    if (request->new) {
+        TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, put_definition, vm,
+                                   request->new, &pending));
     }
     if (request->starts) {
-        if (err) {
-            return err;
-        }
-        TRY(kmr_ctl_create_images(op, request->new));
-        TRY(kmr_ctl_definition_set(request->new));
         return kmr_ctl_create_start(op);
     }
-    if (request->new && !err && !(err = kmr_ctl_definition_set(request->new))) {
+    if (request->new) {
         print_next_step(request->new, &vm->resource, pending);
     }
-    request->done = !err;
-    return err;
+    request->done = true;
+    return 0;
 }
 
 static void clear(void *state)
@@ -499,7 +499,9 @@ static kmr_err parse_edit(struct kmr_ctl_operation *op)
     g_autofree char *draft = NULL, *xml = NULL;
 
     request->has_editor = !kmr_ctl_edit_options_given(op->args);
-    if (kmr_ctl_definition_get(op->vm.name, &request->edited) != 0 ||
+    if (kmr_ctl_cluster_load(&op->vm.cluster, KMR_CTL_CLUSTER_CONFIG) != 0 ||
+        kmr_ctl_definition_get(op->vm.cluster.config, op->vm.name,
+                               &request->edited) != 0 ||
         (request->edited->file &&
          kmr_ctl_definition_validate(request->edited) != 0)) {
         return -EIO; /* Neither is a usage error. */
@@ -524,10 +526,13 @@ static kmr_err parse_edit(struct kmr_ctl_operation *op)
 static int dumpxml_main(const struct kmr_ctl_args *args)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
     g_autofree char *error = NULL;
 
-    if (CATCH(&error, kmr_ctl_definition_get(args->operands[0], &definition)) ==
-            0 &&
+    if (CATCH(&error,
+              kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG)
+                  ?: kmr_ctl_definition_get(cluster.config, args->operands[0],
+                                            &definition)) == 0 &&
         (fputs(definition->xml, stdout) == EOF || fflush(stdout) != 0)) {
         error = g_strdup_printf("cannot write the XML: %s", strerror(errno));
     }

@@ -15,6 +15,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/scratch.h"
 
 #define MAC "(devices/interface/mac/@address)[%d]"
 
@@ -188,11 +189,12 @@ static kmr_err compare(const struct candidate *ours,
                 : 0;
 }
 
-static kmr_err compare_defined(const struct candidate *ours, const char *vm)
+static kmr_err compare_defined(const xmlNode *config,
+                               const struct candidate *ours, const char *vm)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *other = NULL;
     g_autofree char *error = NULL;
-    int err = CATCH(&error, kmr_ctl_definition_load(vm, &other));
+    int err = CATCH(&error, kmr_ctl_definition_load(config, vm, &other));
 
     if (err == -ENOENT || err == -EUCLEAN || err == -EINVAL) {
         return 0; /* Such a VM cannot boot. */
@@ -203,16 +205,12 @@ static kmr_err compare_defined(const struct candidate *ours, const char *vm)
 /*
  * Compares this node's file of each resource that has the parameter `config`.
  */
-static kmr_err compare_files(const struct candidate *ours, const char *vm)
+static kmr_err compare_files(const xmlNode *config,
+                             const struct candidate *ours, const char *vm)
 {
-    xmlDoc *doc = NULL;
-    int err = kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
-                                "//" KMR_CTL_CIB_VM
-                                "[*/nvpair[@name='config']/@value!='']",
-                                &doc);
-
-    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc));
-         n && !err; n = xmlNextElementSibling(n)) {
+    KMR_XML_EACH(n, config,
+                 "resources//" KMR_CTL_CIB_VM
+                 "[*/nvpair[@name='config']/@value!='']") {
         KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *other =
             kmr_ctl_definition_of_primitive(n);
         struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(n);
@@ -222,37 +220,37 @@ static kmr_err compare_files(const struct candidate *ours, const char *vm)
             printf("warning: cannot read %s; check that %s has other disks\n",
                    resource.config, name);
         } else if (strcmp(name, vm) != 0) {
-            err = compare(ours, other);
+            TRY(compare(ours, other));
         }
     }
-    xmlFreeDoc(doc);
-    return err;
+    return 0;
 }
 
 kmr_err kmr_ctl_definition_conflict_check_edit(
-    const struct kmr_ctl_definition *definition,
+    const xmlNode *config, const struct kmr_ctl_definition *definition,
     const struct kmr_ctl_definition *old)
 {
     struct candidate ours = {
         .dom = kmr_ctl_definition_conflict_parse(definition),
         .known = old ? kmr_ctl_definition_conflict_parse(old) : NULL,
     };
-    g_auto(GStrv) vms = NULL;
-    int err = kmr_ctl_definition_list(&vms);
+    g_auto(GStrv) vms = kmr_ctl_definition_list(config);
+    int err = kmr_ctl_cib_require(config);
 
     for (char **vm = vms; !err && *vm; vm++) {
         if (strcmp(*vm, definition->vm) != 0) {
-            err = compare_defined(&ours, *vm);
+            err = compare_defined(config, &ours, *vm);
         }
     }
-    err = err ? err : compare_files(&ours, definition->vm);
+    err = err ? err : compare_files(config, &ours, definition->vm);
     kmr_domxml_free(ours.dom);
     kmr_domxml_free(ours.known);
     return err;
 }
 
 kmr_err kmr_ctl_definition_conflict_check(
-    const struct kmr_ctl_definition *definition)
+    const xmlNode *config, const struct kmr_ctl_definition *definition)
 {
-    return kmr_ctl_definition_conflict_check_edit(definition, definition);
+    return kmr_ctl_definition_conflict_check_edit(config, definition,
+                                                  definition);
 }

@@ -37,14 +37,14 @@ char *kmr_ctl_definition_conflict_images(const xmlNode *disk);
  * g_free().
  */
 kmr_err kmr_ctl_definition_conflict_check(
-    const struct kmr_ctl_definition *definition);
+    const xmlNode *config, const struct kmr_ctl_definition *definition);
 
 /*
  * Does the same for a definition that replaces `old`, which may be NULL. It
  * also refuses another VM's MAC address, unless `old` has that already.
  */
 kmr_err kmr_ctl_definition_conflict_check_edit(
-    const struct kmr_ctl_definition *definition,
+    const xmlNode *config, const struct kmr_ctl_definition *definition,
     const struct kmr_ctl_definition *old);
 
 #endif

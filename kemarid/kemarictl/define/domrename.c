@@ -19,6 +19,7 @@
 #include "kemarictl/vm/lock.h"
 #include "kemarictl/vm/records.h"
 #include "kemarictl/vm/virtual_domain.h"
+#include "kemarictl/util/scratch.h"
 
 #define BAN_ID "kemari-rename-%s"
 
@@ -90,23 +91,19 @@ static void rename_resource(xmlNode *config, xmlNode *primitive,
 }
 
 /* Gets the ID of the renamed primitive, to g_free(). */
-static kmr_err move_resource(const struct kmr_ctl_vm *vm, const char *to,
-                             char **ret_id)
+static kmr_err move_resource(xmlNode *config, const struct kmr_ctl_vm *vm,
+                             const char *to, char **ret_id)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    xmlNode *primitive;
+    xmlNode *primitive = kmr_ctl_cib_primitive(config, vm->resource.id);
 
-    TRY(kmr_ctl_vm_resource_choose_id(to, NULL, ret_id));
-    TRY(kmr_ctl_cib_read(&cib));
-    primitive = kmr_xml_findf(cib.config, "resources//primitive[@id='%s']",
-                              vm->resource.id);
     if (!primitive) {
         return kmr_ctl_fail(-ENOENT, "the resource %s was deleted meanwhile",
                             vm->resource.id);
     }
-    rename_resource(cib.config, primitive,
+    *ret_id = g_strdup(kmr_ctl_vm_resource_choose_id(config, to, NULL));
+    rename_resource(config, primitive,
                     &(struct names){ vm->resource.id, *ret_id, vm->name, to });
-    return kmr_ctl_cib_commit(&cib);
+    return 0;
 }
 
 /* ---- The plan ---- */
@@ -181,11 +178,12 @@ static kmr_err check_names(struct kmr_ctl_vm *vm, const struct kmr_ctl_vm *to)
     TRY(check_settings(vm, to->name));
     /* The view does not show a damaged definition. */
     if (to->has_resource || to->has_site || to->unfinished.kind ||
-        QUIETLY(kmr_ctl_definition_load(to->name, &other)) != -ENOENT) {
+        QUIETLY(kmr_ctl_definition_load(vm->cluster.config, to->name,
+                                        &other)) != -ENOENT) {
         return kmr_ctl_fail(-EEXIST, "the cluster already has a VM named %s",
                             to->name);
     }
-    TRY(kmr_ctl_vm_resource_check_id(to->name, NULL));
+
     return kmr_ctl_records_check_unused(to->name);
 }
 
@@ -228,29 +226,27 @@ static kmr_err check(struct kmr_ctl_operation *op)
 
 /* ---- The change ---- */
 
-static kmr_err rename_in_cib(struct kmr_ctl_operation *op, char **ret_resource)
+static kmr_err rename_in_cib(xmlNode *config,
+                             const struct kmr_ctl_operation *op,
+                             char **ret_resource)
 {
     const struct renaming *renaming = op->state;
     struct kmr_ctl_unfinished record = op->record;
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
     g_strlcpy(record.vm, renaming->id, sizeof(record.vm));
-    TRY(kmr_ctl_unfinished_record(&record));
+    TRY(kmr_ctl_unfinished_record(config, &record));
     if (renaming->definition) {
-        TRY(kmr_ctl_definition_set(renaming->definition));
+        TRY(kmr_ctl_definition_set(config, renaming->definition));
     }
     if (vm->has_resource) {
-        err = move_resource(vm, renaming->id, ret_resource);
+        TRY(move_resource(config, vm, renaming->id, ret_resource));
     } else {
         *ret_resource = g_strdup(renaming->to.resource.id);
     }
     /* The file of a former VirtualDomain resource has the old name. */
-    if (err) {
-        return err;
-    }
-    TRY(kmr_ctl_virtual_domain_forget(vm->name));
-    return kmr_ctl_definition_remove(vm->name);
+    TRY(kmr_ctl_virtual_domain_forget(config, vm->name));
+    return kmr_ctl_definition_remove(config, vm->name);
 }
 
 static kmr_err run(struct kmr_ctl_operation *op)
@@ -258,18 +254,16 @@ static kmr_err run(struct kmr_ctl_operation *op)
     const struct renaming *renaming = op->state;
     const char *vm = op->vm.name, *to = renaming->id;
     g_autofree char *resource = NULL;
-    g_autofree char *ban =
-        g_strdup_printf("/cib/configuration/constraints/*[@id='" BAN_ID "']",
-                        to);
-    int err;
 
     op->unfinished = true;
-    if (!renaming->done &&
-        ((err = rename_in_cib(op, &resource)) ||
-         (err = kmr_ctl_records_rename(&op->vm, to, resource)) ||
-         (err = kmr_ctl_cib_delete(ban)) ||
-         (err = kmr_ctl_unfinished_forget(to)))) {
-        return err;
+    if (!renaming->done) {
+        TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, rename_in_cib, op,
+                                   &resource));
+        TRY(kmr_ctl_records_rename(&op->vm, to, resource));
+        TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_cib_remove,
+                                   kmr_ctl_text(BAN_ID, to)));
+        TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_forget,
+                                   to));
     }
     printf("%s is now %s.\nIts backups stay in DIRECTORY/%s. To continue them, "
            "rename that to DIRECTORY/%s.\n",

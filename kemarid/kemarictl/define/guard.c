@@ -119,7 +119,7 @@ static int guard_start_main(const struct kmr_ctl_args *args)
 {
     g_autoptr(GPtrArray) vms = kmr_ctl_guard_list_vms(NULL);
     g_autofree char *what = NULL;
-    struct kmr_ctl_vm_resource resource;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
     xmlDoc *doc = kmr_xml_read_file("/dev/stdin");
     g_autofree char *name = kmr_domxml_read_vm(xmlDocGetRootElement(doc));
     const char *vm =
@@ -132,7 +132,8 @@ static int guard_start_main(const struct kmr_ctl_args *args)
      * lags behind a deletion.
      */
     if (!vm || (name && kmr_ctl_transfer_is_active(name)) ||
-        QUIETLY(kmr_ctl_vm_resource_find(vm, &resource)) == -ENOENT) {
+        (QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG)) == 0 &&
+         !kmr_ctl_vm_resource_primitive(cluster.config, vm))) {
         return KMR_CTL_SUCCESS;
     }
     fprintf(stderr,

@@ -16,6 +16,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/scratch.h"
 
 #define VIRSH_TIMEOUT_MS 20000u
 #define POOL_DIR "/run/libvirt/storage"
@@ -121,7 +122,8 @@ static void follow_domain(struct search *search, const xmlNode *root,
 
 /* ---- The VMs of the cluster ---- */
 
-static void search_vm(struct search *search, const char *vm)
+static void search_vm(const xmlNode *config, struct search *search,
+                      const char *vm)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     g_autofree char *error = NULL;
@@ -131,10 +133,11 @@ static void search_vm(struct search *search, const char *vm)
         return;
     }
     /* A node that cannot run a VM need not have its `config` file. */
-    if (CATCH(&error, kmr_ctl_definition_get(vm, &definition)) != 0) {
-        struct kmr_ctl_vm_resource resource = { 0 };
+    if (CATCH(&error, kmr_ctl_definition_get(config, vm, &definition)) != 0) {
+        struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(
+            kmr_ctl_vm_resource_primitive(config, vm));
 
-        QUIETLY(kmr_ctl_vm_resource_find(vm, &resource));
+
         if (!resource.config[0] || access(resource.config, F_OK) == 0) {
             object(search, "cannot tell which images %s uses: %s", vm, error);
         }
@@ -145,30 +148,20 @@ static void search_vm(struct search *search, const char *vm)
     }
 }
 
-static void search_cluster(struct search *search)
+static void search_cluster(const xmlNode *config, struct search *search)
 {
-    g_autofree char *error = NULL;
-    g_autoptr(xmlDoc) doc = NULL;
-    g_auto(GStrv) vms = NULL;
+    g_auto(GStrv) vms = kmr_ctl_definition_list(config);
 
-    kmr_ctl_cib_share_queries();
-    if (CATCH(&error, kmr_ctl_definition_list(&vms)) != 0 ||
-        CATCH(&error, kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
-                                        "//" KMR_CTL_CIB_VM
-                                        "[*/nvpair[@name='config']/@value!='']",
-                                        &doc)) != 0) {
-        object(search, "%s", error);
-        return;
-    }
     for (char **vm = vms; *vm; vm++) {
-        search_vm(search, *vm);
+        search_vm(config, search, *vm);
     }
-    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
-         n = xmlNextElementSibling(n)) {
+    KMR_XML_EACH(n, config,
+                 "resources//" KMR_CTL_CIB_VM
+                 "[*/nvpair[@name='config']/@value!='']") {
         struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(n);
         g_autofree char *vm = kmr_ctl_vm_resource_vm(&resource);
 
-        search_vm(search, vm);
+        search_vm(config, search, vm);
     }
 }
 
@@ -294,7 +287,8 @@ static void add_image(struct search *search, const char *path)
     }
 }
 
-void kmr_ctl_image_users_find(const struct kmr_domxml *dom, json_t *files,
+void kmr_ctl_image_users_find(const xmlNode *config,
+                              const struct kmr_domxml *dom, json_t *files,
                               json_t *obstacles)
 {
     json_auto_t *ours = json_object(), *seen = json_object(),
@@ -306,7 +300,7 @@ void kmr_ctl_image_users_find(const struct kmr_domxml *dom, json_t *files,
     json_object_foreach(files, path, unused) {
         add_image(&search, path);
     }
-    search_cluster(&search);
+    search_cluster(config, &search);
     /* A running domain may have other disks than at its next boot. */
     search_domains(&search, NULL, NULL);
     search_domains(&search, "--all", "--inactive");

@@ -5,6 +5,7 @@
 /* Finds out who on this node would miss an image that is deleted. */
 
 #include <jansson.h>
+#include <libxml/tree.h>
 
 #include "hypervisor/domxml.h"
 
@@ -14,7 +15,8 @@
  * fails is an obstacle, too. Files are compared by identity, and not by name.
  * The call blocks, and is only for a process that changes nothing.
  */
-void kmr_ctl_image_users_find(const struct kmr_domxml *dom, json_t *files,
+void kmr_ctl_image_users_find(const xmlNode *config,
+                              const struct kmr_domxml *dom, json_t *files,
                               json_t *obstacles);
 
 #endif

@@ -26,6 +26,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
+#include "kemarictl/vm/cluster.h"
 
 #define APPARMOR_PROFILE "/etc/apparmor.d/libvirt/libvirt-%s%s"
 #define LIBVIRT_STATE "/var/lib/libvirt/qemu"
@@ -206,9 +207,12 @@ static void survey_vm(struct survey *survey, const char *vm)
     g_autofree char *nvram = NULL;
     const xmlNode *disk = NULL;
     struct kmr_domxml *dom;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
     char *error = NULL;
 
-    if (CATCH(&error, kmr_ctl_definition_get(vm, &definition)) != 0 ||
+    if (CATCH(&error, kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG)
+                          ?: kmr_ctl_definition_get(cluster.config, vm,
+                                                    &definition)) != 0 ||
         !(dom = kmr_ctl_definition_conflict_parse(definition))) {
         note(survey->errors, error ? error : g_strdup("the XML is invalid"));
         return;
@@ -221,7 +225,8 @@ static void survey_vm(struct survey *survey, const char *vm)
         add_file(survey, nvram);
     }
     add_host_files(survey, dom);
-    kmr_ctl_image_users_find(dom, survey->files, survey->errors);
+    kmr_ctl_image_users_find(cluster.config, dom, survey->files,
+                             survey->errors);
     kmr_domxml_free(dom);
 }
 

@@ -15,6 +15,7 @@
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/records.h"
 #include "kemarictl/vm/virtual_domain.h"
+#include "kemarictl/util/scratch.h"
 
 #define REMOVE_STORAGE "--remove-all-storage"
 
@@ -123,24 +124,19 @@ static kmr_err check_stopped(struct kmr_ctl_vm *vm)
     return vm->has_resource ? kmr_ctl_vm_require_stopped(vm) : 0;
 }
 
-static kmr_err print_constraints(const struct kmr_ctl_vm_resource *resource)
+static void print_constraints(const struct kmr_ctl_vm *vm)
 {
-    g_autofree char *path = g_strdup_printf(
-        "/cib/configuration/constraints/*[(@rsc|@with-rsc|@first|@then)"
-        "[.='%s' or .='%s']]",
-        resource->id, resource->clone);
-    g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_cib_query(path, &doc);
+    const struct kmr_ctl_vm_resource *resource = &vm->resource;
 
     printf("  the resource %s is removed\n",
            resource->clone[0] ? resource->clone : resource->id);
-    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
-         n = xmlNextElementSibling(n)) {
-        g_autofree char *id = kmr_xml_text(kmr_xml_find(n, "@id"));
-
-        printf("  the constraint %s is removed\n", id);
+    KMR_XML_EACH(
+        each, vm->cluster.config,
+        "constraints/*[(@rsc|@with-rsc|@first|@then)[.='%s' or .='%s']]",
+        resource->id, resource->clone) {
+        printf("  the constraint %s is removed\n",
+               kmr_ctl_xml_str(each, "@id"));
     }
-    return err;
 }
 
 static void print_kept_replicas(const struct kmr_ctl_vm *vm)
@@ -158,9 +154,8 @@ static kmr_err check(struct kmr_ctl_operation *op)
     bool storage = kmr_ctl_command_flag(op->args, REMOVE_STORAGE);
     struct removal *removal = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
-    bool defined =
-        QUIETLY(kmr_ctl_definition_load(vm->name, &stored)) != -ENOENT;
-    int err;
+    bool defined = QUIETLY(kmr_ctl_definition_load(vm->cluster.config, vm->name,
+                                                   &stored)) != -ENOENT;
 
     if (!defined && !vm->has_resource && !vm->pair->present && !op->resuming &&
         !kmr_ctl_records_has_history(vm->name)) {
@@ -184,8 +179,8 @@ static kmr_err check(struct kmr_ctl_operation *op)
         TRY(survey_storage(op));
     }
     printf("Plan: %s is removed from the cluster.\n", vm->name);
-    if (vm->has_resource && (err = print_constraints(&vm->resource))) {
-        return err;
+    if (vm->has_resource) {
+        print_constraints(vm);
     }
     if (removal->obstacle) {
         printf("The nodes keep its records, because %s.\n", removal->obstacle);
@@ -212,10 +207,10 @@ static kmr_err release_disks(const struct kmr_ctl_vm *vm)
 static kmr_err remove_vm(struct kmr_ctl_operation *op)
 {
     struct removal *removal = op->state;
-    const struct kmr_ctl_vm *vm = &op->vm;
+    struct kmr_ctl_vm *vm = &op->vm;
 
     TRY(delete_storage(removal));
-    TRY(kmr_ctl_vm_resource_delete(vm->name));
+    TRY(kmr_ctl_vm_delete_resource(vm));
     if (removal->obstacle ||
         CATCH(&removal->obstacle, release_disks(vm)) != 0) {
         return 0;
@@ -234,8 +229,9 @@ static kmr_err run(struct kmr_ctl_operation *op)
     if (!removal->only_definition) {
         TRY(remove_vm(op));
     }
-    TRY(kmr_ctl_virtual_domain_forget(vm));
-    TRY(kmr_ctl_definition_remove(vm));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_virtual_domain_forget,
+                               vm));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_definition_remove, vm));
     printf("%s is no longer defined. %s\n", vm,
            kmr_ctl_command_flag(op->args, REMOVE_STORAGE)
                ? "Its images are deleted."

@@ -14,6 +14,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/definition_file.h"
+#include "kemarictl/vm/cluster.h"
 
 #define CACHE_FILE KMR_DOMXML_CACHE_DIR "%s.xml"
 
@@ -39,13 +40,21 @@ static kmr_err store(const struct kmr_ctl_definition *definition)
     return 0;
 }
 
+static kmr_err fetch(const char *vm, struct kmr_ctl_definition **ret_definition)
+{
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
+
+    TRY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
+    TRY(kmr_ctl_definition_load(cluster.config, vm, ret_definition));
+    return store(*ret_definition);
+}
+
 void kmr_ctl_definition_cache_refresh(const char *vm, const char *config)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
-    if (g_str_has_prefix(config, KMR_DOMXML_CACHE_DIR) &&
-        QUIETLY(kmr_ctl_definition_load(vm, &definition)) == 0) {
-        QUIETLY(store(definition));
+    if (g_str_has_prefix(config, KMR_DOMXML_CACHE_DIR)) {
+        QUIETLY(fetch(vm, &definition));
     }
 }
 
@@ -65,10 +74,9 @@ static int print_from_cib(const struct kmr_ctl_args *args)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     g_autofree char *error = NULL;
-    int err =
-        CATCH(&error, kmr_ctl_definition_load(args->operands[0], &definition));
+    int err = CATCH(&error, fetch(args->operands[0], &definition));
 
-    if (err || (err = CATCH(&error, store(definition)))) {
+    if (err) {
         fprintf(stderr, "%s\n", error);
         /*
          * OCF_ERR_CONFIGURED would make Pacemaker stop the VM on all nodes,

@@ -416,11 +416,11 @@ static int complete(const struct kmr_ctl_args *args)
         kmr_ipc_value(args->request_count, args->request, "resource");
     g_autofree char *id = g_strndup(instance, strcspn(instance, ":"));
     g_autoptr(GString) changes = g_string_new(NULL);
-    g_autofree char *error = NULL;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
 
-    if (CATCH(&error,
-              kmr_ctl_vm_resource_complete(args->operands[1], id, changes))) {
-        fprintf(stderr, "%s\n", error);
+    if (KMR_CTL_CLUSTER_CHANGE(&cluster, kmr_ctl_vm_resource_complete,
+                               args->operands[1], id, changes) != 0) {
+        fprintf(stderr, "%s\n", kmr_ctl_last_error());
         return KMR_OCF_ERR_GENERIC;
     }
     fputs(changes->str, stdout);

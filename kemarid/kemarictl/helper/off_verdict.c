@@ -11,7 +11,6 @@
 #include "core/text.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib_intent.h"
 #include "kemarictl/vm/cib_rule.h"
 #include "kemarictl/vm/consequences.h"
@@ -27,7 +26,8 @@ static bool stays_off(const xmlNode *primitive)
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
         kmr_ctl_definition_of_primitive(primitive);
 
-    if (!definition || !kmr_ctl_on_poweroff_stays_off(definition->xml)) {
+    if (!definition ||
+        !kmr_ctl_on_poweroff_stays_off(definition->domain->root)) {
         return false;
     }
     if (QUIETLY(kmr_ctl_consequences_check_stop(
@@ -40,17 +40,21 @@ static bool stays_off(const xmlNode *primitive)
     return true;
 }
 
-static const char *decide(const char *vm, const xmlNode *primitive,
-                          const xmlNode *node, const char *cause)
+static const char *decide(const struct kmr_ctl_cluster *cluster, const char *vm,
+                          const xmlNode *primitive, const xmlNode *node,
+                          const char *cause)
 {
+    /* A change must not free the snapshot that has `primitive` and `node`. */
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster live = {};
     bool shut_down = strcmp(cause, "shutdown") == 0;
     bool reboots = strcmp(cause, "reboot") == 0;
     enum kmr_end end =
         kmr_ctl_intent_end(primitive,
                            kmr_xml_find(primitive, "ancestor::clone") != NULL);
 
+    kmr_ctl_cluster_share(&live, cluster);
     if (shut_down || reboots) {
-        reboots |= kmr_ctl_on_poweroff_take_reboot(vm);
+        reboots |= kmr_ctl_on_poweroff_take_reboot(&live, vm);
     }
     /* In a maintenance, the administrator decides. */
     if (kmr_ctl_intent_is_unmanaged(primitive, node)) {
@@ -66,7 +70,8 @@ static const char *decide(const char *vm, const xmlNode *primitive,
     if (!shut_down || reboots || !stays_off(primitive)) {
         return "boot";
     }
-    if (kmr_ctl_vm_resource_enable(vm, false) != 0) {
+    if (KMR_CTL_CLUSTER_CHANGE(&live, kmr_ctl_vm_resource_enable, vm, false) !=
+        0) {
         return NULL;
     }
     fprintf(stderr,
@@ -79,34 +84,37 @@ static const char *decide(const char *vm, const xmlNode *primitive,
 const char *kmr_ctl_off_verdict(const char *vm, const char *node,
                                 const char *cause)
 {
-    struct kmr_ctl_vm_resource resource;
-    g_autofree char *text = NULL;
-    g_autoptr(xmlDoc) doc = NULL;
-    const xmlNode *cib, *primitive, *element;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {
+        .timeout_ms = QUERY_TIMEOUT_MS
+    };
 
     if (!kmr_text_is_name(vm) || strchr(node, '\'')) {
         (void)kmr_ctl_fail(-EINVAL, "invalid VM or node");
         return NULL;
     }
     if (strcmp(cause, "request") == 0) {
-        return kmr_ctl_on_poweroff_request_reboot(vm) ? NULL : "none";
+        return KMR_CTL_CLUSTER_CHANGE(&cluster,
+                                      kmr_ctl_on_poweroff_request_reboot, vm)
+                   ? NULL
+                   : "none";
     }
-    if (kmr_ctl_vm_resource_find(vm, &resource) != 0 ||
-        kmr_ctl_program_run(KMR_ARGV("cibadmin", "--query"), NULL,
-                            QUERY_TIMEOUT_MS, &text) != 0) {
+    if (kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CIB) != 0) {
         return NULL;
     }
-    doc = kmr_xml_parse(text, strlen(text));
-    cib = xmlDocGetRootElement(doc);
-    element = kmr_xml_findf(cib, "configuration/nodes/node[@uname='%s']", node);
-    primitive =
-        kmr_xml_findf(cib, "configuration/resources//primitive[@id='%s']",
-                      resource.id);
-    if (!element || !primitive ||
-        kmr_ctl_cib_is_false(kmr_ctl_cib_prop(cib, "have-quorum"))) {
+    const xmlNode *primitive =
+        kmr_ctl_vm_resource_primitive(cluster.config, vm);
+    const xmlNode *element =
+        kmr_xml_findf(cluster.config, "nodes/node[@uname='%s']", node);
+
+    if (!primitive) {
+        (void)kmr_ctl_fail(-ENOENT, "%s has no Pacemaker resource", vm);
+        return NULL;
+    }
+    if (!element ||
+        kmr_ctl_cib_is_false(kmr_ctl_cib_prop(cluster.cib, "have-quorum"))) {
         (void)kmr_ctl_fail(
             -ENOLINK, "the guest is off, and Pacemaker has no quorum here");
         return NULL;
     }
-    return decide(vm, primitive, element, cause);
+    return decide(&cluster, vm, primitive, element, cause);
 }

@@ -127,7 +127,10 @@ static kmr_err prepare_first_boot(const struct kmr_domxml *dom,
 {
     struct kmr_ctl_transfer transfer = { .vm = kmr_domxml_name(dom) };
     g_autofree char *file = kmr_xml_text(kmr_xml_find(disk, "source/@file"));
-    int err = kmr_ctl_transfer_open(&transfer, node);
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
+
+    TRY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
+    int err = kmr_ctl_transfer_open(&cluster, &transfer, node);
 
     /* A guest that is being adopted ran last on this node. */
     if (!err) {

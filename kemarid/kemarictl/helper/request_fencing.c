@@ -10,8 +10,8 @@
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cluster.h"
 
 #define FENCE_TIMEOUT_MS 300000u
 #define IS_BUSY "status/node_state[@crmd='online']//lrm_rsc_op[@op-status=-1]"
@@ -20,7 +20,7 @@
     "@name='fencing-action'][@value!='reboot']"
 
 #define FENCEABLE_NODES                                                     \
-    "self::*[current_dc/@with_quorum='true']"                               \
+    "summary[current_dc/@with_quorum='true']"                               \
     "[cluster_options[@stonith-enabled='true'][@maintenance-mode='false']]" \
     "/../nodes/node[@type='member'][@maintenance='false']"                  \
     "[not(@name=//fence_event[@status='pending']/@target)]"
@@ -33,43 +33,47 @@
     "not(//cluster_options/@priority-fencing-delay-ms > 0 and " \
     "count(../node[@type='member']) = 2)"
 
-/* Returns the name of a node that meets an XPath predicate, or NULL. */
-static char *find_fenceable(const char *predicate)
+/* Returns the name of a node that meets an XPath predicate, or "". */
+static const char *find_fenceable(const xmlNode *mon, const char *predicate)
 {
-    g_autofree char *path =
-        g_strdup_printf(FENCEABLE_NODES "[%s]/@name", predicate);
+    return kmr_ctl_xml_str(mon, FENCEABLE_NODES "[%s]/@name", predicate);
+}
 
-    return kmr_xml_text(
-        kmr_xml_find(kmr_ctl_pacemaker_section("summary"), path));
+/* `stuck` is a node whose QEMU cannot exit, or NULL. */
+static kmr_err request_fencing(const char *stuck)
+{
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
+    const char *reason = "a QEMU there hangs on its storage, and cannot exit";
+    const char *node = "";
+
+    /* Without crm_mon, no node is known to be fenceable. */
+    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_PACEMAKER));
+    TRY(kmr_ctl_cluster_require(&cluster, KMR_CTL_CLUSTER_CIB));
+    if (stuck) {
+        node = find_fenceable(cluster.mon,
+                              kmr_ctl_text("@name='%s' and @online='true'",
+                                           stuck));
+    }
+    if (!*node && kmr_xml_find(cluster.cib, IS_BUSY)) {
+        reason = "Pacemaker waits for another action";
+        node = find_fenceable(cluster.mon, IS_LOST);
+    }
+    if (!*node) {
+        return 0;
+    }
+    bool off = kmr_xml_find(cluster.cib, POWERS_OFF);
+
+    fprintf(stderr, "requested the fencing of %s, because %s\n", node, reason);
+    /* The tolerance covers a fencing that has ended just now. */
+    return kmr_ctl_program_run(KMR_ARGV("stonith_admin",
+                                        off ? "--fence" : "--reboot", node,
+                                        "--tolerance=10", "--tag=kemari"),
+                               NULL, FENCE_TIMEOUT_MS, NULL);
 }
 
 static int request_fencing_main(const struct kmr_ctl_args *args)
 {
-    g_autofree char *error = NULL, *node = NULL;
-    const char *reason = "a QEMU there hangs on its storage, and cannot exit";
-    int off;
-
-    if (args->operand_count > 0) {
-        g_autofree char *is_stuck =
-            g_strdup_printf("@name='%s' and @online='true'", args->operands[0]);
-
-        node = find_fenceable(is_stuck);
-    }
-    if (!node && CATCH(&error, kmr_ctl_cib_test(IS_BUSY)) > 0) {
-        reason = "Pacemaker waits for another action";
-        node = find_fenceable(IS_LOST);
-    }
-    if (node && (off = CATCH(&error, kmr_ctl_cib_test(POWERS_OFF))) >= 0) {
-        fprintf(stderr, "requested the fencing of %s, because %s\n", node,
-                reason);
-        /* The tolerance covers a fencing that has ended just now. */
-        CATCH(&error,
-              kmr_ctl_program_run(KMR_ARGV("stonith_admin",
-                                           off ? "--fence" : "--reboot", node,
-                                           "--tolerance=10", "--tag=kemari"),
-                                  NULL, FENCE_TIMEOUT_MS, NULL));
-    }
-    return kmr_ctl_error_exit_status(error);
+    return kmr_ctl_error_report(request_fencing(args->operands[0]));
 }
 
 KMR_CTL_COMMAND(request_fencing) = {

@@ -21,6 +21,8 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib_intent.h"
 #include "kemarictl/vm/cib_rule.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/cluster.h"
 
 #define TOOL_TIMEOUT_MS 20000u
 /*
@@ -34,7 +36,7 @@
 struct question {
     int argc;
     const char *const *argv;
-    const char *text; /* the CIB */
+
     const xmlNode *cib, *node, *primitive;
     GArray *requirements;
     bool promotable, quorate;
@@ -250,6 +252,7 @@ static xmlDoc *plan(const struct question *q)
 {
     g_autofree char *path = NULL;
     int fd = g_file_open_tmp("kemari-graph-XXXXXX", &path, NULL);
+    g_autofree char *text = kmr_xml_dump(q->cib->doc, "UTF-8");
     xmlDoc *graph = NULL;
 
     if (fd < 0) {
@@ -257,7 +260,7 @@ static xmlDoc *plan(const struct question *q)
     }
     if (QUIETLY(kmr_ctl_program_run(KMR_ARGV("crm_simulate", "--xml-pipe",
                                              "--quiet", "--save-graph", path),
-                                    q->text, TOOL_TIMEOUT_MS, NULL)) == 0) {
+                                    text, TOOL_TIMEOUT_MS, NULL)) == 0) {
         graph = kmr_xml_read_file(path);
     }
     unlink(path);
@@ -380,29 +383,25 @@ const char *kmr_ctl_verdict(int argc, const char *const *argv)
     struct question q = { .argc = argc, .argv = argv };
     const char *node = arg(&q, "node"), *instance = arg(&q, "resource");
     g_autofree char *resource = g_strndup(instance, strcspn(instance, ":"));
-    g_autofree char *text = NULL;
-    g_autoptr(xmlDoc) doc = NULL;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {
+        .timeout_ms = TOOL_TIMEOUT_MS
+    };
 
     if (resource[0] == '\0' || strchr(resource, '\'') || strchr(node, '\'')) {
         (void)kmr_ctl_fail(-EINVAL, "invalid resource or node");
         return NULL;
     }
-    if (kmr_ctl_program_run(KMR_ARGV("cibadmin", "--query"), NULL,
-                            TOOL_TIMEOUT_MS, &text) != 0) {
+    if (kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CIB) != 0) {
         return NULL;
     }
-    doc = kmr_xml_parse(text, strlen(text));
-    q.text = text;
-    q.cib = xmlDocGetRootElement(doc);
+    q.cib = cluster.cib;
     q.node =
         kmr_xml_findf(q.cib, "configuration/nodes/node[@uname='%s']", node);
     if (!q.node) {
         (void)kmr_ctl_fail(-ENOENT, "the CIB has no node %s", node);
         return NULL;
     }
-    q.primitive =
-        kmr_xml_findf(q.cib, "configuration/resources//primitive[@id='%s']",
-                      resource);
+    q.primitive = kmr_ctl_cib_primitive(cluster.config, resource);
     q.promotable = strcmp(arg(&q, "promotable"), "0") != 0;
     q.quorate = !kmr_ctl_cib_is_false(prop(q.cib, "have-quorum"));
     q.is_action = arg(&q, "action")[0] != '\0';

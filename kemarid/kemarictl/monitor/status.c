@@ -500,7 +500,8 @@ static int explain_unknown(const char *name)
         kmr_ctl_diagnosis_text_print(diagnosis, NULL);
         return kmr_ctl_root_cause_verdict(diagnosis);
     }
-    if (QUIETLY(kmr_ctl_definition_load(name, &vm.definition)) == 0) {
+    if (QUIETLY(kmr_ctl_definition_load(kmr_ctl_former()->config, name,
+                                        &vm.definition)) == 0) {
         printf(
             "%s is only defined so far; to boot it, run: kemarictl start %s\n",
             name, name);

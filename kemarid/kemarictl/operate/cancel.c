@@ -15,17 +15,13 @@ static kmr_err check(struct kmr_ctl_operation *op)
     const struct kmr_ctl_move_disk *move = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
     bool moves = strcmp(vm->unfinished.command, "move-disk") == 0;
-    int err;
 
     if (!op->resuming) {
         return kmr_ctl_fail(-ENOENT, "%s has no unfinished operation",
                             vm->name);
     }
-    if (vm->unfinished.enforced) {
+    if (vm->unfinished.enforced || kmr_ctl_virtual_domain_is_moving(vm)) {
         return kmr_ctl_operation_refuse(op);
-    }
-    if ((err = kmr_ctl_virtual_domain_is_moving(vm->name))) {
-        return err < 0 ? err : kmr_ctl_operation_refuse(op);
     }
     TRY(kmr_ctl_device_change_check_cancel(op));
     TRY(kmr_ctl_grow_cancel(op, false));
@@ -68,7 +64,7 @@ static kmr_err cancel(struct kmr_ctl_operation *op)
         return kmr_ctl_move_disk_undo(op);
     }
     TRY(kmr_ctl_grow_cancel(op, true));
-    TRY(kmr_ctl_virtual_domain_end(op->vm.name));
+    TRY(kmr_ctl_virtual_domain_end(&op->vm));
     if (op->vm.definition) {
         kmr_ctl_restore_image_remove_unpacked(op->vm.definition->xml);
     }

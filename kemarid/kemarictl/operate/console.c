@@ -16,7 +16,6 @@
 
 #include "common/clock.h"
 #include "core/text.h"
-#include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/operate/console_session.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
@@ -307,17 +306,12 @@ static kmr_err attach(struct console *console)
 /* ---- The command ---- */
 
 /* virsh would take a name of digits for the number of another domain. */
-static char *domain_of(const char *vm)
+static char *domain_of(struct kmr_ctl_vm *vm)
 {
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    struct kmr_domxml *dom =
-        QUIETLY(kmr_ctl_definition_get(vm, &definition)) == 0
-            ? kmr_ctl_definition_conflict_parse(definition)
-            : NULL;
-    char *domain = g_strdup(dom ? kmr_domxml_uuid(dom) : vm);
+    bool defined =
+        QUIETLY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION)) == 0;
 
-    kmr_domxml_free(dom);
-    return domain;
+    return g_strdup(defined ? vm->definition->domain->uuid : vm->name);
 }
 
 static kmr_err check(struct kmr_ctl_vm *vm)
@@ -347,7 +341,7 @@ static int console_main(const struct kmr_ctl_args *args)
     int err = CATCH(&error, check(&vm)), status;
 
     if (!err) {
-        console.domain = domain_of(vm.name);
+        console.domain = domain_of(&vm);
         CATCH(&error, attach(&console));
     }
     g_free(console.domain);

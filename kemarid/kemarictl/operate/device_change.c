@@ -175,10 +175,12 @@ kmr_err kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
     if (apply) {
         puts("Updating the definition");
         change->op->unfinished = true;
-        return kmr_ctl_definition_set(&definition);
+        return KMR_CTL_CLUSTER_CHANGE(&change->op->vm.cluster,
+                                      kmr_ctl_definition_set, &definition);
     }
     TRY(kmr_ctl_definition_validate(&definition));
-    return kmr_ctl_definition_conflict_check(&definition);
+    return kmr_ctl_definition_conflict_check(change->op->vm.cluster.config,
+                                             &definition);
 }
 
 kmr_err kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change)
@@ -264,10 +266,11 @@ static const char *doubtful_device(const struct kmr_ctl_unfinished *unfinished,
     return space ? space + 1 : NULL;
 }
 
-char *kmr_ctl_device_change_unfilled(const char *vm, const char *node)
+char *kmr_ctl_device_change_unfilled(const xmlNode *config, const char *vm,
+                                     const char *node)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    struct kmr_ctl_unfinished unfinished;
+    struct kmr_ctl_unfinished unfinished = kmr_ctl_unfinished_of(config, vm);
     char why[KMR_IMAGE_WHY_MAX], *target = NULL;
     g_autofree char *path = NULL;
     struct kmr_domxml *dom;
@@ -275,9 +278,8 @@ char *kmr_ctl_device_change_unfilled(const char *vm, const char *node)
     const xmlNode *disk;
     const char *name;
 
-    if (QUIETLY(kmr_ctl_unfinished_get(vm, &unfinished)) != 0 ||
-        !(name = doubtful_device(&unfinished, node)) ||
-        QUIETLY(kmr_ctl_definition_load(vm, &definition)) != 0 ||
+    if (!(name = doubtful_device(&unfinished, node)) ||
+        QUIETLY(kmr_ctl_definition_load(config, vm, &definition)) != 0 ||
         definition->storage != KMR_CTL_STORAGE_REPLICATED ||
         QUIETLY(parse(definition->xml, &dom)) != 0) {
         return NULL;

@@ -75,7 +75,8 @@ kmr_err kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op);
  * or NULL. If the guest has moved before an unfinished `attach` gave it the
  * disk, then its host has only the empty image that was made for a resync.
  */
-char *kmr_ctl_device_change_unfilled(const char *vm, const char *node);
+char *kmr_ctl_device_change_unfilled(const xmlNode *config, const char *vm,
+                                     const char *node);
 
 /* Sets `change->name`, unless that is the TPM state image. */
 kmr_err kmr_ctl_device_change_select(struct kmr_ctl_device_change *change,

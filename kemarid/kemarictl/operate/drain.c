@@ -575,8 +575,7 @@ static kmr_err cancel(struct kmr_ctl_operation *op)
         print_return(drain->checked, node);
     }
     /* The next drain needs this node's instances for its spares. */
-    QUIETLY(kmr_ctl_program_run(KMR_ARGV("crm_resource", "--wait"), NULL,
-                                3 * PACEMAKER_TIMEOUT_S * 1000, NULL));
+    QUIETLY(kmr_ctl_cluster_settle(3 * PACEMAKER_TIMEOUT_S * 1000));
     return err;
 }
 

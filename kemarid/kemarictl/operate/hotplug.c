@@ -387,7 +387,8 @@ static kmr_err undo_attach(struct kmr_ctl_device_change *change, int err)
 
     if (op->resuming || QUIETLY(kmr_ctl_device_change_reload(change)) != 0 ||
         kmr_ctl_device_change_find(change->live, change->name) ||
-        QUIETLY(kmr_ctl_definition_set(op->vm.definition)) != 0) {
+        QUIETLY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_definition_set,
+                                       op->vm.definition)) != 0) {
         return err;
     }
     op->unfinished = false;

@@ -29,21 +29,21 @@ static kmr_err check_cluster(const struct kmr_ctl_vm *vm)
 static kmr_err check_start(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = vm->has_resource ? kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE)
-                               : kmr_ctl_vm_resource_check_id(vm->name, NULL);
 
-    if (!err && vm->has_site && !vm->has_resource) {
+    if (vm->has_site && !vm->has_resource) {
         return kmr_ctl_fail(
             -ENOENT,
             "%s has a second site, so its resource needs a ticket; run: "
             "kemarictl site setup %s IN OUT",
             vm->name, vm->name);
     }
-    if (err || (!vm->resource.running &&
-                ((err = kmr_ctl_site_record_check_boot(vm->name)) ||
-                 (err = check_cluster(vm)) ||
-                 (err = kmr_ctl_changed_replica_check(vm))))) {
-        return err;
+    if (vm->has_resource) {
+        TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE));
+    }
+    if (!vm->resource.running) {
+        TRY(kmr_ctl_site_record_check_boot(&vm->cluster, vm->name));
+        TRY(check_cluster(vm));
+        TRY(kmr_ctl_changed_replica_check(vm));
     }
     printf("Plan: %s %s.\n", vm->name,
            !vm->has_resource      ? "gets a promotable resource, and boots"
@@ -52,40 +52,32 @@ static kmr_err check_start(struct kmr_ctl_operation *op)
     return 0;
 }
 
-static kmr_err complete_constraints(void)
+static kmr_err configure(xmlNode *config, const char *vm, GString *changes)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    g_autoptr(GString) changes = g_string_new(NULL);
-    int err = kmr_ctl_cib_read(&cib);
-
-    if (!err) {
-        kmr_ctl_constraints_complete(cib.config, changes);
-    }
-    if (changes->len > 0 && !(err = kmr_ctl_cib_commit(&cib))) {
-        fputs(changes->str, stdout);
-    }
-    return err;
+    TRY(kmr_ctl_vm_resource_create(config, vm));
+    kmr_ctl_constraints_complete(config, changes);
+    return 0;
 }
 
 static kmr_err start(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_precondition_establish();
+    g_autoptr(GString) changes = g_string_new(NULL);
 
-    if (!err && op->resuming) {
-        err = kmr_ctl_create_replicas(vm);
+    TRY(kmr_ctl_precondition_establish());
+    if (op->resuming) {
+        TRY(kmr_ctl_create_replicas(vm));
     }
-    err = err ? err : kmr_ctl_vm_resource_create(vm->name);
-    err = err ? err : complete_constraints();
-    err = err ? err : kmr_ctl_vm_clear_failures(vm);
-    if (!err && !(err = kmr_ctl_vm_start(vm))) {
-        printf("%s runs on %s\n", vm->name, vm->primary);
-    }
-    if (!err && vm->resource.clone[0] && !vm->is_protected) {
+    TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, configure, vm->name, changes));
+    fputs(changes->str, stdout);
+    TRY(kmr_ctl_vm_clear_failures(vm));
+    TRY(kmr_ctl_vm_start(vm));
+    printf("%s runs on %s\n", vm->name, vm->primary);
+    if (vm->resource.clone[0] && !vm->is_protected) {
         printf("To wait for its standby, run: kemarictl protect %s\n",
                vm->name);
     }
-    return err;
+    return 0;
 }
 
 KMR_CTL_COMMAND(start) = {
@@ -159,7 +151,8 @@ static kmr_err check_stop(struct kmr_ctl_operation *op)
     if (vm->primary[0]) {
         printf("It is killed if it still runs after %u s, or at once by: "
                "kemarictl stop %s --force\n",
-               kmr_ctl_boot_time_shutdown_s(vm->name, &vm->resource), vm->name);
+               kmr_ctl_boot_time_shutdown_s(vm->cluster.config, vm->name),
+               vm->name);
     }
     return 0;
 }
@@ -171,10 +164,10 @@ static kmr_err check_stop(struct kmr_ctl_operation *op)
 static kmr_err force_off(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = FORCE_TIMEOUT_MS };
-    int err = kmr_ctl_vm_resource_enable(vm->name, false);
+    int err = kmr_ctl_vm_enable(vm, false);
 
     while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_vm_resource_get(vm->name, &vm->resource))) {
+           !(err = kmr_ctl_vm_update_resource(vm))) {
         g_autofree char *refusal = NULL;
 
         /* Without the lock, another command may enable the resource again. */

@@ -16,16 +16,15 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/placeholder.h"
 #include "kemarictl/vm/protection.h"
+#include "kemarictl/util/scratch.h"
 
 #define PIN_ID KMR_CTL_UNFINISHED_PROTECT_PIN "%s"
 #define PROMOTE_TIMEOUT_MS 180000u
 
-static bool was_interrupted(const char *vm)
+static bool was_interrupted(const struct kmr_ctl_vm *vm)
 {
-    struct kmr_ctl_unfinished unfinished;
-
-    return QUIETLY(kmr_ctl_unfinished_get(vm, &unfinished)) == 0 &&
-           unfinished.kind == KMR_CTL_UNFINISHED_PROTECT;
+    return kmr_ctl_unfinished_of(vm->cluster.config, vm->name).kind ==
+           KMR_CTL_UNFINISHED_PROTECT;
 }
 
 static kmr_err check_promotable(struct kmr_ctl_operation *op)
@@ -41,10 +40,12 @@ static kmr_err check_promotable(struct kmr_ctl_operation *op)
     if (vm->unfinished.kind && !op->resuming) {
         return kmr_ctl_operation_refuse(op);
     }
-    if (!vm->resource.clone[0] &&
-        (err = kmr_ctl_vm_resource_make_promotable(vm->name, vm->resource.id,
-                                                   true))) {
-        return err;
+    if (!vm->resource.clone[0]) {
+        xmlNode *config;
+
+        TRY(kmr_ctl_cluster_edit(&vm->cluster, &config));
+        TRY(kmr_ctl_vm_resource_make_promotable(config, vm->name,
+                                                vm->resource.id));
     }
     printf("Plan: %s becomes the promotable clone %s-clone.\n", vm->name,
            vm->resource.id);
@@ -55,23 +56,24 @@ static kmr_err check_promotable(struct kmr_ctl_operation *op)
 /* Without its constraints, the VM must stay where it is. */
 static kmr_err start_placeholder(struct kmr_ctl_vm *vm)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    xmlNode *config;
     g_autofree char *pin = g_strdup_printf(PIN_ID, vm->name);
     g_autofree char *placeholder =
         g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm->name);
 
     TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_GUEST));
-    TRY(kmr_ctl_cib_read(&cib));
-    TRY(kmr_ctl_placeholder_start(&cib, vm->name, vm->primary, true));
-    kmr_ctl_constraints_move(cib.config, vm->resource.id, placeholder);
-    kmr_ctl_constraints_pin(cib.config, pin, vm->resource.id, vm->primary);
-    kmr_ctl_constraints_opt_in(cib.config, vm->resource.id, vm->primary);
-    return kmr_ctl_cib_commit(&cib);
+    TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
+    TRY(kmr_ctl_placeholder_start(&vm->cluster, config, vm->name, vm->primary,
+                                  true));
+    kmr_ctl_constraints_move(config, vm->resource.id, placeholder);
+    kmr_ctl_constraints_pin(config, pin, vm->resource.id, vm->primary);
+    kmr_ctl_constraints_opt_in(config, vm->resource.id, vm->primary);
+    return kmr_ctl_cluster_commit(&vm->cluster, config);
 }
 
-static kmr_err end_placeholder(const struct kmr_ctl_vm *vm)
+static kmr_err end_placeholder(struct kmr_ctl_vm *vm)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    xmlNode *config;
     g_autofree char *clone = g_strconcat(vm->resource.id, "-clone", NULL);
     g_autofree char *pin =
         g_strdup_printf("constraints/*[@id='" PIN_ID "']", vm->name);
@@ -82,16 +84,13 @@ static kmr_err end_placeholder(const struct kmr_ctl_vm *vm)
      * the more.
      */
     if (vm->primary[0]) {
-        QUIETLY(kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh",
-                                             "--resource", clone, "--node",
-                                             vm->primary),
-                                    NULL, PROMOTE_TIMEOUT_MS, NULL));
-        QUIETLY(kmr_ctl_vm_resource_wait(vm->name, true, PROMOTE_TIMEOUT_MS));
+        QUIETLY(kmr_ctl_cluster_reprobe(clone, vm->primary));
+        QUIETLY(kmr_ctl_vm_await_resource(vm, true, PROMOTE_TIMEOUT_MS));
     }
-    TRY(kmr_ctl_cib_read(&cib));
-    kmr_xml_drop_all(cib.config, pin);
-    kmr_ctl_placeholder_end(cib.config, vm->name, clone);
-    return kmr_ctl_cib_commit(&cib);
+    TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
+    kmr_xml_drop_all(config, pin);
+    kmr_ctl_placeholder_end(config, vm->name, clone);
+    return kmr_ctl_cluster_commit(&vm->cluster, config);
 }
 
 /*
@@ -101,20 +100,22 @@ static kmr_err end_placeholder(const struct kmr_ctl_vm *vm)
 static kmr_err make_promotable(struct kmr_ctl_vm *vm)
 {
     bool has_placeholder = vm->unfinished.kind == KMR_CTL_UNFINISHED_PROTECT;
-    int err = 0;
 
     if (!has_placeholder && vm->resource.running &&
-        QUIETLY(kmr_ctl_vm_resource_check_dependents(&vm->resource)) != 0) {
+        QUIETLY(kmr_ctl_vm_resource_check_dependents(vm->cluster.config,
+                                                     vm->resource.id)) != 0) {
         has_placeholder = true;
-        err = start_placeholder(vm);
+        TRY(start_placeholder(vm));
     }
-    if (!err && !vm->resource.clone[0]) {
-        err = kmr_ctl_vm_resource_make_promotable(vm->name, vm->resource.id,
-                                                  false);
+    if (!vm->resource.clone[0]) {
+        TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster,
+                                   kmr_ctl_vm_resource_make_promotable,
+                                   vm->name, vm->resource.id));
     }
-    err = err ? err : kmr_ctl_boot_time_allow(vm->name, false, NULL);
-    err = err ? err : kmr_ctl_vm_clear_failures(vm);
-    return err || !has_placeholder ? err : end_placeholder(vm);
+    TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_boot_time_allow, vm->name,
+                               NULL, false));
+    TRY(kmr_ctl_vm_clear_failures(vm));
+    return has_placeholder ? end_placeholder(vm) : 0;
 }
 
 static kmr_err check_protect(struct kmr_ctl_operation *op)
@@ -124,7 +125,7 @@ static kmr_err check_protect(struct kmr_ctl_operation *op)
                       ? 0
                       : kmr_ctl_protection_check_resource(&op->vm);
 
-        if (err != -ENOTSUP && !was_interrupted(op->vm.name)) {
+        if (err != -ENOTSUP && !was_interrupted(&op->vm)) {
             return err;
         }
         return check_promotable(op);
@@ -171,12 +172,11 @@ KMR_CTL_COMMAND(protect) = {
 /* A command that has the VM's lock may be waiting for this very start. */
 static int make_promotable_main(const struct kmr_ctl_args *args)
 {
-    g_autofree char *error = NULL;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
 
-    CATCH(&error,
-          kmr_ctl_vm_resource_make_promotable(args->operands[0],
-                                              args->operands[1], false));
-    return kmr_ctl_error_exit_status(error);
+    return kmr_ctl_error_report(
+        KMR_CTL_CLUSTER_CHANGE(&cluster, kmr_ctl_vm_resource_make_promotable,
+                               args->operands[0], args->operands[1]));
 }
 
 KMR_CTL_COMMAND(make_promotable) = {

@@ -50,7 +50,8 @@ static kmr_err check(struct kmr_ctl_operation *op)
                             "kemarictl status %s",
                             vm->name, state, vm->name);
     }
-    reboot->shutdown_s = kmr_ctl_boot_time_shutdown_s(vm->name, &vm->resource);
+    reboot->shutdown_s =
+        kmr_ctl_boot_time_shutdown_s(vm->cluster.config, vm->name);
     printf("Plan: %s shuts down, and boots on %s with its present "
            "definition.\n",
            vm->name, vm->primary);
@@ -136,10 +137,13 @@ static kmr_err shut_down(struct reboot *reboot, struct kmr_ctl_vm *vm,
 
 static kmr_err await_boot(struct kmr_ctl_vm *vm, const char *old)
 {
-    struct kmr_ctl_wait wait = { 0 };
-    int err = kmr_ctl_boot_time_allow(vm->name, false, &wait.timeout_ms);
+    struct kmr_ctl_wait wait = {
+        .timeout_ms = kmr_ctl_boot_time_ms(vm->cluster.config, vm->name)
+    };
 
-    while (!err && kmr_ctl_wait_next(&wait)) {
+    TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_boot_time_allow, vm->name,
+                               NULL, false));
+    while (kmr_ctl_wait_next(&wait)) {
         bool answers = QUIETLY(kmr_ctl_vm_refresh(vm)) == 0;
 
         if (answers && is_running(vm) && strcmp(vm->instance, old) != 0) {
@@ -148,16 +152,13 @@ static kmr_err await_boot(struct kmr_ctl_vm *vm, const char *old)
         if (answers) {
             kmr_ctl_vm_await_hashing(vm, &wait);
         }
-        err = kmr_ctl_vm_resource_get(vm->name, &vm->resource);
-        if (!err && !vm->resource.enabled) {
+        TRY(kmr_ctl_vm_update_resource(vm));
+        if (!vm->resource.enabled) {
             return kmr_ctl_fail(-ESRCH,
                                 "%s was stopped meanwhile; to boot it, "
                                 "run: kemarictl start %s",
                                 vm->name, vm->name);
         }
-    }
-    if (err) {
-        return err;
     }
     return kmr_ctl_fail(-ETIMEDOUT,
                         "%s has shut down, but has not booted; see: "
@@ -174,12 +175,13 @@ static kmr_err run(struct kmr_ctl_operation *op)
 
     printf("%s: shutting down\n", vm->name);
     TRY(kmr_ctl_uptime_begin(vm->name, &guests));
-    TRY(kmr_ctl_on_poweroff_request_reboot(vm->name));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_on_poweroff_request_reboot,
+                               vm->name));
     TRY(shut_down(reboot, vm, guests));
     printf("%s: booting\n", vm->name);
     err = await_boot(vm, reboot->instance);
     /* The request is still there if the guest has ended in another way. */
-    kmr_ctl_on_poweroff_take_reboot(vm->name);
+    kmr_ctl_on_poweroff_take_reboot(&vm->cluster, vm->name);
     if (!err) {
         printf("%s runs on %s\n", vm->name, vm->primary);
     }

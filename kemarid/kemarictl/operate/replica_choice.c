@@ -42,7 +42,9 @@ static kmr_err lock_if_possible(struct kmr_ctl_operation *op)
     if (err != -ENOLINK && err != -EHOSTDOWN && err != -EIO) {
         return err;
     }
-    QUIETLY(kmr_ctl_unfinished_get(op->vm.name, &op->vm.unfinished));
+    QUIETLY(kmr_ctl_cluster_load(&op->vm.cluster, KMR_CTL_CLUSTER_CIB));
+    op->vm.unfinished =
+        kmr_ctl_unfinished_of(op->vm.cluster.config, op->vm.name);
     return op->vm.unfinished.enforced ? kmr_ctl_operation_refuse(op) : 0;
 }
 

@@ -204,7 +204,8 @@ static bool selects(const struct kmr_ctl_args *args,
                     const struct kmr_ctl_vm *vm)
 {
     return vm->replicated && vm->primary[0] &&
-           kmr_ctl_pacemaker_target(vm->pair) != KMR_CTL_TARGET_NONPROMOTABLE &&
+           kmr_ctl_pacemaker_target_of(&vm->cluster, vm->pair) !=
+               KMR_CTL_TARGET_NONPROMOTABLE &&
            (vm->runs_here || !kmr_ctl_command_flag(args, "--here"));
 }
 

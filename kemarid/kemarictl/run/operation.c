@@ -190,20 +190,23 @@ static kmr_err call(kmr_ctl_phase *phase, struct kmr_ctl_operation *op)
     return phase ? phase(op) : 0;
 }
 
-static kmr_err check_node(const struct kmr_ctl_operation *op)
+static kmr_err check_node(struct kmr_ctl_operation *op)
 {
-    return op->needs_node ? kmr_ctl_drained_check(op->vm.name, op->vm.node) : 0;
+    return op->needs_node ? kmr_ctl_drained_check(&op->vm.cluster, op->vm.name,
+                                                  op->vm.node)
+                          : 0;
 }
 
-static kmr_err forget(const struct kmr_ctl_operation *op)
+static kmr_err forget(struct kmr_ctl_operation *op)
 {
     kmr_ctl_undo_space_free(op->vm.name);
-    return kmr_ctl_unfinished_forget(op->vm.name);
+    return KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_forget,
+                                  op->vm.name);
 }
 
 kmr_err kmr_ctl_operation_boot(struct kmr_ctl_operation *op)
 {
-    TRY(kmr_ctl_vm_resource_enable(op->vm.name, true));
+    TRY(kmr_ctl_vm_enable(&op->vm, true));
     TRY(forget(op));
     op->record.kind = 0;
     set_last_words(NULL);
@@ -239,9 +242,12 @@ static kmr_err end_failed(struct kmr_ctl_operation *op, int err)
     struct kmr_ctl_unfinished left = op->record;
     g_autofree char *advice = NULL;
 
-    if (QUIETLY(kmr_ctl_unfinished_get(op->vm.name, &left)) == 0 &&
-        !left.enforced && !op->unfinished && QUIETLY(forget(op)) == 0) {
-        return err;
+    if (QUIETLY(kmr_ctl_cluster_load(&op->vm.cluster, KMR_CTL_CLUSTER_CIB)) ==
+        0) {
+        left = kmr_ctl_unfinished_of(op->vm.cluster.config, op->vm.name);
+        if (!left.enforced && !op->unfinished && QUIETLY(forget(op)) == 0) {
+            return err;
+        }
     }
     left.running = false;
     advice = kmr_ctl_unfinished_describe(&left);
@@ -261,7 +267,8 @@ static kmr_err apply(struct kmr_ctl_operation *op)
         g_strlcpy(record->vm, op->vm.name, sizeof(record->vm));
         g_strlcpy(record->node, op->vm.node, sizeof(record->node));
         g_strlcpy(record->command, command->name, sizeof(record->command));
-        TRY(kmr_ctl_unfinished_record(record));
+        TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_record,
+                                   record));
         set_last_words(record);
     }
     /* A drain that begins from now on finds the record. */
@@ -373,21 +380,23 @@ int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm)
 /* Appends the VMs that the command selects now, unless `names` has them. */
 static kmr_err select_more(const struct kmr_ctl_args *args, json_t *names)
 {
-    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
-    int err = 0;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
 
-    TRY(kmr_ctl_client_get_status(NULL, &status));
-    KMR_INFO_EACH(pair, status->pairs) {
+    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG |
+                                               KMR_CTL_CLUSTER_STATUS));
+    TRY(kmr_ctl_cluster_require(&cluster, KMR_CTL_CLUSTER_STATUS));
+    KMR_INFO_EACH(pair, cluster.status->pairs) {
         json_auto_t *name = json_string(pair->name);
         KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = pair->name };
 
-        if (!err && !kmr_ctl_json_contains(names, name) &&
-            !(err = kmr_ctl_vm_refresh(&vm)) &&
+        /* The operation reports a damaged record. */
+        QUIETLY(kmr_ctl_vm_view(&vm, &cluster));
+        if (!kmr_ctl_json_contains(names, name) &&
             args->command->selects(args, &vm)) {
             json_array_append(names, name);
         }
     }
-    return err;
+    return 0;
 }
 
 /*

@@ -4,7 +4,6 @@
 
 #include <stdio.h>
 
-#include "hypervisor/domxml.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/settings.h"
@@ -12,21 +11,22 @@
 #include "kemarictl/vm/cib_rule.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/scratch.h"
 
 #define MARGIN_S 60u        /* for the claim, and for the images' inspection */
 #define TIMEOUT_MAX_S 3600u /* The agent accepts no more. */
 #define TIMEOUT_DEFAULT "20s" /* Pacemaker's */
 
-static uint32_t memory_mib(const char *vm, const char *xml)
+static uint32_t memory_mib(const xmlNode *config, const char *vm,
+                           const struct kmr_ctl_domain *domain)
 {
-    struct kmr_domxml *dom = NULL;
-    uint64_t bytes = 0;
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
-    if (xml && kmr_domxml_read_text(xml, strlen(xml), vm, &dom, NULL) == 0) {
-        bytes = kmr_domxml_memory_bytes(dom);
+    if (!domain &&
+        QUIETLY(kmr_ctl_definition_get(config, vm, &definition)) == 0) {
+        domain = definition->domain;
     }
-    kmr_domxml_free(dom);
-    return (uint32_t)MIN(bytes >> 20, INT32_MAX);
+    return domain ? (uint32_t)MIN(domain->memory_bytes >> 20, INT32_MAX) : 0;
 }
 
 /* Returns UINT64_MAX for a notation that only Pacemaker understands. */
@@ -35,80 +35,68 @@ static uint64_t parse_s(const char *text)
     char *unit;
     uint64_t count = g_ascii_strtoull(text, &unit, 10);
 
-    return g_str_has_prefix(unit, "ms")    ? count / 1000
-           : *unit == 'm'                  ? count * 60
-           : *unit == 's' || *unit == '\0' ? count
-                                           : UINT64_MAX;
+    if (g_str_has_prefix(unit, "ms")) {
+        return count / 1000;
+    }
+    if (*unit == 'm') {
+        return count * 60;
+    }
+    return *unit == 's' || *unit == '\0' ? count : UINT64_MAX;
 }
 
-static xmlNode *find_op(const struct kmr_ctl_cib *cib, const char *resource,
-                        const char *action)
+/* Returns the <op> of the action that fits the VM's kind of resource, or NULL. */
+static xmlNode *find_op(const xmlNode *config, const char *vm,
+                        const char *of_clone, const char *of_primitive)
 {
-    xmlNode *primitive =
-        kmr_xml_findf(cib->config, "resources//primitive[@id='%s']", resource);
+    const xmlNode *primitive = kmr_ctl_vm_resource_primitive(config, vm);
+    bool promotable = kmr_ctl_vm_resource_parse(primitive).clone[0];
 
-    return kmr_xml_findf(primitive, "operations/op[@name='%s']", action);
+    return kmr_xml_findf(primitive, "operations/op[@name='%s']",
+                         promotable ? of_clone : of_primitive);
 }
 
-static kmr_err raise_timeout(const char *vm, unsigned timeout_s)
+static unsigned boot_s(const char *vm, uint32_t mib, bool restores)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    g_autofree char *text = g_strdup_printf("%us", timeout_s);
-    struct kmr_ctl_vm_resource resource;
-    xmlNode *op;
-    const char *action;
+    uint32_t ms =
+        kmr_config_for_vm(kmr_ctl_settings(), vm, mib).timeouts.qemu_start_ms;
 
-    TRY(kmr_ctl_vm_resource_get(vm, &resource));
-    TRY(kmr_ctl_cib_read(&cib));
-    action = resource.clone[0] ? "promote" : "start";
-    op = find_op(&cib, resource.id, action);
+    return (ms + (restores ? kmr_saved_state_load_ms(mib) : 0)) / 1000;
+}
+
+uint32_t kmr_ctl_boot_time_ms(const xmlNode *config, const char *vm)
+{
+    return MIN(boot_s(vm, memory_mib(config, vm, NULL), false) + MARGIN_S,
+               TIMEOUT_MAX_S) *
+           1000;
+}
+
+kmr_err kmr_ctl_boot_time_allow(xmlNode *config, const char *vm,
+                                const struct kmr_ctl_domain *domain,
+                                bool restores)
+{
+    unsigned needed_s = boot_s(vm, memory_mib(config, vm, domain), restores);
+    unsigned timeout_s = MIN(needed_s + MARGIN_S, TIMEOUT_MAX_S);
+    xmlNode *op = find_op(config, vm, "promote", "start");
+
     /* Without an <op>, the administrator's op_defaults apply. */
-    if (!op || parse_s(kmr_ctl_cib_prop(op, "timeout")) >= timeout_s) {
+    if (needed_s <= kmr_ctl_settings_start_ms(vm) / 1000 || !op ||
+        parse_s(kmr_ctl_cib_prop(op, "timeout")) >= timeout_s) {
         return 0;
     }
     printf("Raising the %s timeout of %s to %u s, for its memory's size\n",
-           action, resource.id, timeout_s);
-    kmr_xml_set(op, "timeout", text);
-    return kmr_ctl_cib_commit(&cib);
-}
-
-static kmr_err allow(const char *vm, const char *xml, bool restores,
-                     uint32_t *ret_ms)
-{
-    uint32_t mib = memory_mib(vm, xml);
-    uint32_t boot_ms =
-        kmr_config_for_vm(kmr_ctl_settings(), vm, mib).timeouts.qemu_start_ms +
-        (restores ? kmr_saved_state_load_ms(mib) : 0);
-    unsigned timeout_s = MIN(boot_ms / 1000 + MARGIN_S, TIMEOUT_MAX_S);
-
-    if (ret_ms) {
-        *ret_ms = timeout_s * 1000;
-    }
-    return boot_ms / 1000 > kmr_ctl_settings_start_ms(vm) / 1000
-               ? raise_timeout(vm, timeout_s)
-               : 0;
-}
-
-kmr_err kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms)
-{
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-
-    QUIETLY(kmr_ctl_definition_get(vm, &definition));
-    return allow(vm, definition ? definition->xml : NULL, restores, ret_ms);
-}
-
-kmr_err kmr_ctl_boot_time_prepare(const char *vm, const char *xml)
-{
-    return allow(vm, xml, false, NULL);
+           kmr_ctl_cib_prop(op, "name"), kmr_ctl_xml_str(op, "../../@id"),
+           timeout_s);
+    kmr_xml_set(op, "timeout", kmr_ctl_text("%us", timeout_s));
+    return 0;
 }
 
 /* Returns the timeout that applies to `op`, which may be NULL. */
-static const char *timeout_of(const struct kmr_ctl_cib *cib, const xmlNode *op)
+static const char *timeout_of(const xmlNode *config, const xmlNode *op)
 {
     const char *const choices[] = {
         kmr_ctl_cib_prop(op, "timeout"),
         kmr_ctl_cib_value(op, "meta_attributes", "timeout", NULL),
-        kmr_ctl_cib_value(kmr_xml_child(cib->config, "op_defaults"),
+        kmr_ctl_cib_value(kmr_xml_child(config, "op_defaults"),
                           "meta_attributes", "timeout", NULL),
     };
 
@@ -120,17 +108,12 @@ static const char *timeout_of(const struct kmr_ctl_cib *cib, const xmlNode *op)
     return TIMEOUT_DEFAULT;
 }
 
-unsigned kmr_ctl_boot_time_shutdown_s(
-    const char *vm, const struct kmr_ctl_vm_resource *resource)
+unsigned kmr_ctl_boot_time_shutdown_s(const xmlNode *config, const char *vm)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    const xmlNode *op = QUIETLY(kmr_ctl_cib_read(&cib)) == 0
-                            ? find_op(&cib, resource->id,
-                                      resource->clone[0] ? "demote" : "stop")
-                            : NULL;
+    const xmlNode *op = find_op(config, vm, "demote", "stop");
     uint32_t max_ms =
         kmr_config_for_vm(kmr_ctl_settings(), vm, 0).timeouts.shutdown_ms;
-    uint64_t timeout_s = MIN(parse_s(timeout_of(&cib, op)), TIMEOUT_MAX_S);
+    uint64_t timeout_s = MIN(parse_s(timeout_of(config, op)), TIMEOUT_MAX_S);
 
     return MAX(MIN((unsigned)timeout_s * 3 / 4, max_ms / 1000), 1);
 }

@@ -9,25 +9,25 @@
 
 #include <stdint.h>
 
-#include "kemarictl/util/error.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/vm/vm_resource.h"
 
 /*
- * Raises the timeout of the action that boots the VM, if the defined memory
- * needs that. With `restores`, the boot loads a saved state. Gets the time that
- * the boot may take in the optional `ret_ms`. It blocks, and follows error.h.
+ * Raises the timeout of the action that boots `vm` in a copy of the
+ * configuration, if the memory of `domain` needs that. NULL stands for the defined
+ * domain. With `restores`, the boot loads a saved state.
  */
-kmr_err kmr_ctl_boot_time_allow(const char *vm, bool restores,
-                                uint32_t *ret_ms);
+kmr_err kmr_ctl_boot_time_allow(xmlNode *config, const char *vm,
+                                const struct kmr_ctl_domain *domain,
+                                bool restores);
 
-/* Does that for the domain `xml`, before it becomes the VM's definition. */
-kmr_err kmr_ctl_boot_time_prepare(const char *vm, const char *xml);
+/* Returns the time that an ordinary boot of the defined domain may take. */
+uint32_t kmr_ctl_boot_time_ms(const xmlNode *config, const char *vm);
 
 /*
  * Returns the time that kemarid gives the guest to power off, by this node's
  * settings. If the action's timeout is not understood, that is the upper limit.
  */
-unsigned kmr_ctl_boot_time_shutdown_s(
-    const char *vm, const struct kmr_ctl_vm_resource *resource);
+unsigned kmr_ctl_boot_time_shutdown_s(const xmlNode *config, const char *vm);
 
 #endif

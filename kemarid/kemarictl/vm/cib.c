@@ -1,219 +1,50 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Reads and changes Pacemaker's configuration with cibadmin. See cib.h. */
+/* Finds and edits elements of Pacemaker's configuration. See cib.h. */
 #include "kemarictl/vm/cib.h"
 
 #include <errno.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <unistd.h>
 
-#include <glib.h>
-
-#include "common/clock.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/fd.h"
-#include "kemarictl/util/program.h"
-#include "kemarictl/util/wait.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cib_rule.h"
 
-#define QUERY_TIMEOUT_MS 30000u
-#define CHANGE_TIMEOUT_MS 60000u
-#define WAIT_TIMEOUT_MS 180000u
-#define SHARED_MS 500u
-#define CONFIGURATION "/cib/configuration"
-#define NOT_CONNECTED 102 /* exit codes of cibadmin */
-#define NO_SUCH_OBJECT 105
-#define MATCHES "xpath-query" /* cibadmin's wrapper of several matches */
-
-/* Runs cibadmin. Returns 0, -errno, or NO_SUCH_OBJECT without a message. */
-static kmr_err cibadmin(const char *const *argv, const char *input,
-                        uint32_t timeout_ms, char **ret_out)
+xmlNode *kmr_ctl_cib_primitive(const xmlNode *config, const char *id)
 {
-    g_autofree char *error = NULL;
-    int status =
-        CATCH(&error, kmr_ctl_program_run(argv, input, timeout_ms, ret_out));
-
-    if (status == 0 || (status == NO_SUCH_OBJECT && !input)) {
-        return status;
-    }
-    if (status == NOT_CONNECTED) {
-        return kmr_ctl_fail(
-            -EHOSTDOWN,
-            geteuid() == 0
-                ? "Pacemaker does not respond; run: pcs cluster start"
-                : "Pacemaker refuses this user, or is stopped; try it as root");
-    }
-    /* Callers would take -ENOENT for an object that does not exist. */
-    return kmr_ctl_fail(-EIO, "%s", g_strdelimit(error, "\n", ' '));
+    return strchr(id, '\'')
+               ? NULL
+               : kmr_xml_findf(config, "resources//primitive[@id='%s']", id);
 }
 
-static kmr_err query(const char *xpath, xmlDoc **ret_doc)
+kmr_err kmr_ctl_cib_require(const xmlNode *config)
 {
-    g_autofree char *out = NULL, *text = NULL;
-    int err = cibadmin(KMR_ARGV("cibadmin", "--query", "--xpath", xpath), NULL,
-                       QUERY_TIMEOUT_MS, &out);
-    xmlDoc *doc;
+    return config ? 0
+                  : kmr_ctl_fail(-EHOSTDOWN,
+                                 "Pacemaker's configuration cannot be read");
+}
 
-    if (err < 0) {
-        return err;
-    }
-    text =
-        out && g_str_has_prefix(out, "<" MATCHES)
-            ? g_strdup(out)
-            : g_strdup_printf("<" MATCHES ">%s</" MATCHES ">", out ? out : "");
-    doc = kmr_xml_parse(text, strlen(text));
-    if (!doc) {
-        return kmr_ctl_fail(-EBADMSG, "cibadmin has printed invalid XML");
-    }
-    *ret_doc = doc;
+kmr_err kmr_ctl_cib_remove(xmlNode *config, const char *id)
+{
+    kmr_xml_drop_all(config,
+                     kmr_ctl_text("(resources | constraints)/*[@id='%s']", id));
     return 0;
 }
 
-static bool sharing;
-
-void kmr_ctl_cib_share_queries(void)
+xmlNode *kmr_ctl_cib_put_record(xmlNode *config, const char *id,
+                                const char *description)
 {
-    sharing = true;
+    return kmr_ctl_cib_put(kmr_xml_child(config, "resources"),
+                           "<template id='%s' class='ocf' provider='kemari' "
+                           "type='vm' description='%s'/>",
+                           id, description);
 }
 
-kmr_err kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc)
+xmlNode *kmr_ctl_cib_ensure_set(xmlNode *resource, const char *kind)
 {
-    static xmlDoc *shared;
-    static uint64_t read_ms;
+    const char *id = kmr_ctl_cib_prop(resource, "id");
 
-    if (!sharing || !g_str_has_prefix(xpath, CONFIGURATION)) {
-        return query(xpath, ret_doc);
-    }
-    if (!shared || kmr_now_ms() > read_ms + SHARED_MS) {
-        g_clear_pointer(&shared, xmlFreeDoc);
-        TRY(query(CONFIGURATION, &shared));
-        xmlNodeSetName(xmlDocGetRootElement(shared), BAD_CAST "cib");
-        read_ms = kmr_now_ms();
-    }
-    *ret_doc = kmr_xml_collect(xmlDocGetRootElement(shared), xpath, MATCHES);
-    return 0;
-}
-
-kmr_err kmr_ctl_cib_test(const char *condition)
-{
-    g_autofree char *xpath = g_strdup_printf("/cib[%s]", condition);
-    int err = cibadmin(KMR_ARGV("cibadmin", "--query", "--no-children",
-                                "--xpath", xpath),
-                       NULL, QUERY_TIMEOUT_MS, NULL);
-
-    return err < 0 ? err : err == 0;
-}
-
-kmr_err kmr_ctl_cib_wait(const char *verb, const char *id, const char *format,
-                         ...)
-{
-    struct kmr_ctl_wait wait = { .timeout_ms = WAIT_TIMEOUT_MS };
-    g_autofree char *condition = NULL;
-    va_list args;
-    int met = 0;
-
-    va_start(args, format);
-    condition = g_strdup_vprintf(format, args);
-    va_end(args);
-    while (!met && kmr_ctl_wait_next(&wait)) {
-        met = kmr_ctl_cib_test(condition);
-    }
-    return met ? MIN(met, 0)
-               : kmr_ctl_fail(-ETIMEDOUT,
-                              "Pacemaker does not %s %s; see `pcs status`",
-                              verb, id);
-}
-
-static kmr_err change(const char *const *argv, const char *input)
-{
-    int err = kmr_ctl_cib_test("@have-quorum='1' or @have-quorum='true'");
-
-    if (err == 0) {
-        return kmr_ctl_fail(
-            -ENOLINK,
-            "this node has no quorum; start more nodes, and try again");
-    }
-    if (err > 0) {
-        err = cibadmin(argv, input, CHANGE_TIMEOUT_MS, NULL);
-    }
-    return MIN(err, 0);
-}
-
-kmr_err kmr_ctl_cib_merge_into(const char *section, const char *xml)
-{
-    return change(KMR_ARGV("cibadmin", "--modify", "--allow-create", "--scope",
-                           section, "--xml-pipe"),
-                  xml);
-}
-
-kmr_err kmr_ctl_cib_merge(const char *xml)
-{
-    return kmr_ctl_cib_merge_into("resources", xml);
-}
-
-kmr_err kmr_ctl_cib_delete(const char *xpath)
-{
-    return change(KMR_ARGV("cibadmin", "--delete-all", "--force", "--xpath",
-                           xpath),
-                  NULL);
-}
-
-/* ---- Changes with several parts ---- */
-
-kmr_err kmr_ctl_cib_read(struct kmr_ctl_cib *cib)
-{
-    g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_cib_query(CONFIGURATION, &doc);
-    xmlNode *root = xmlDocGetRootElement(doc);
-
-    if (!kmr_xml_find(root, "configuration[resources][constraints]")) {
-        if (err) {
-            return err;
-        }
-        return kmr_ctl_fail(-EACCES, "this user cannot read the whole CIB");
-    }
-    xmlNodeSetName(root, BAD_CAST "cib");
-    /* Without a feature set, crm_diff prints an obsolete format. */
-    kmr_xml_set(root, "crm_feature_set", "3.0.9");
-    cib->config = kmr_xml_child(root, "configuration");
-    cib->committed = kmr_xml_dump(g_steal_pointer(&doc), "UTF-8");
-    return 0;
-}
-
-kmr_err kmr_ctl_cib_commit(struct kmr_ctl_cib *cib)
-{
-    /* crm_diff exits with 1 if it has printed a difference. */
-    static const char script[] =
-        "patch=$(crm_diff --no-version --original $0 --new /dev/stdin) || "
-        "[ -n \"$patch\" ] && printf %s \"$patch\"";
-    g_autofree char *now = kmr_xml_dump(cib->config->doc, "UTF-8");
-    KMR_CTL_FD_AUTO int fd = memfd_create("cib", MFD_CLOEXEC);
-    g_autofree char *old = g_strdup_printf("/proc/%d/fd/%d", getpid(), fd);
-    g_autofree char *patch = NULL;
-    int err;
-
-    if (dprintf(fd, "%s", cib->committed) < 0) {
-        return kmr_ctl_error_file("write", old, -errno);
-    }
-    if (kmr_ctl_program_run(KMR_ARGV("sh", "-c", script, old), now,
-                            QUERY_TIMEOUT_MS, &patch) != 0) {
-        return -EIO;
-    }
-    err = strchr(patch, '<')
-              ? change(KMR_ARGV("cibadmin", "--patch", "--xml-pipe"), patch)
-              : 0;
-    if (!err) {
-        g_free(cib->committed);
-        cib->committed = g_steal_pointer(&now);
-    }
-    return err;
-}
-
-void kmr_ctl_cib_clear(struct kmr_ctl_cib *cib)
-{
-    xmlFreeDoc(cib->config ? cib->config->doc : NULL);
-    g_free(cib->committed);
-    *cib = (struct kmr_ctl_cib){ 0 };
+    return kmr_xml_findf(resource, "*[@id='%s-%s']", id, kind)
+               ?: kmr_ctl_cib_put(resource, "<%s id='%s-%s'/>", kind, id, kind);
 }
 
 xmlNode *kmr_ctl_cib_put_copy(xmlNode *parent, const xmlNode *element)
@@ -246,20 +77,15 @@ xmlNode *kmr_ctl_cib_put(xmlNode *parent, const char *format, ...)
 void kmr_ctl_cib_set_meta(xmlNode *resource, const char *name,
                           const char *value)
 {
-    g_autofree char *id = kmr_xml_text(kmr_xml_find(resource, "@id"));
-    g_autofree char *old =
-        g_strdup_printf("meta_attributes/nvpair[@name='%s']", name);
-    xmlNode *set = kmr_xml_find(resource, "meta_attributes[@id][not(rule)]");
+    kmr_xml_drop_all(resource,
+                     kmr_ctl_text("meta_attributes/nvpair[@name='%s']", name));
+    if (!value) {
+        return;
+    }
+    xmlNode *set = kmr_xml_find(resource, "meta_attributes[@id][not(rule)]")
+                       ?: kmr_ctl_cib_ensure_set(resource, "meta_attributes");
 
-    kmr_xml_drop_all(resource, old);
-    if (value && !set) {
-        set = kmr_ctl_cib_put(resource,
-                              "<meta_attributes id='%s-meta_attributes'/>", id);
-    }
-    if (value) {
-        kmr_ctl_cib_put(set,
-                        "<nvpair id='%s-meta_attributes-%s' name='%s' "
-                        "value='%s'/>",
-                        id, name, name, value);
-    }
+    kmr_ctl_cib_put(set,
+                    "<nvpair id='%s-meta_attributes-%s' name='%s' value='%s'/>",
+                    kmr_ctl_cib_prop(resource, "id"), name, name, value);
 }

@@ -3,9 +3,9 @@
 #define KMR_KEMARICTL_VM_CIB_H
 
 /*
- * Reads and changes Pacemaker's configuration, the CIB, with cibadmin(8). The
- * calling user's ACLs apply. The functions block for up to 30 s, and follow
- * error.h.
+ * Finds and edits elements of Pacemaker's configuration, the CIB. `config` is
+ * the <configuration> of a snapshot, or of a copy to be committed (cluster.h).
+ * A reader accepts NULL, and finds nothing in it.
  */
 
 #include <glib.h>
@@ -26,58 +26,25 @@
 #define KMR_CTL_CIB_COLOCATION \
     "rsc_colocation[@score='INFINITY' or @score='+INFINITY']"
 
-/*
- * Gets the elements that match `xpath`. They are the children of the root of
- * `ret_doc`, and there may be none. Free the document with xmlFreeDoc().
- */
-kmr_err kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc);
+/* Returns the <primitive> with this ID, or NULL. */
+xmlNode *kmr_ctl_cib_primitive(const xmlNode *config, const char *id);
+
+/* Fails if `config` is NULL, for a reader whose -ENOENT has to be certain. */
+kmr_err kmr_ctl_cib_require(const xmlNode *config);
+
+/* Deletes the resource, template or constraint `id`, if any. Returns 0. */
+kmr_err kmr_ctl_cib_remove(xmlNode *config, const char *id);
 
 /*
- * Lets the queries of the configuration within half a second share one run of
- * cibadmin. Only a command that changes nothing may call this.
+ * Creates or replaces a template in which kemarictl keeps a record, and returns
+ * it. Only those may write it who may configure resources (definition.c).
  */
-void kmr_ctl_cib_share_queries(void);
+xmlNode *kmr_ctl_cib_put_record(xmlNode *config, const char *id,
+                                const char *description);
+#define KMR_CTL_CIB_NOTICE "Maintained by kemarictl; do not refer to it"
 
-/*
- * Merges the element `xml` into the resources section, by its IDs. This is
- * refused without quorum, where the change could be lost or undo another.
- */
-kmr_err kmr_ctl_cib_merge(const char *xml);
-
-/* Does the same for another section, such as "crm_config". */
-kmr_err kmr_ctl_cib_merge_into(const char *section, const char *xml);
-
-/* Deletes the elements that match `xpath`, if any. This needs quorum, too. */
-kmr_err kmr_ctl_cib_delete(const char *xpath);
-
-/* Returns 1 if <cib> meets the XPath `condition`, 0 if not, or -errno. */
-kmr_err kmr_ctl_cib_test(const char *condition);
-
-/*
- * Waits up to three minutes for the condition that the printf(3) `format`
- * yields. The error then is "Pacemaker does not VERB ID".
- */
-kmr_err kmr_ctl_cib_wait(const char *verb, const char *id, const char *format,
-                         ...) G_GNUC_PRINTF(3, 4);
-
-/* A copy of the configuration serves for a change with several parts. */
-struct kmr_ctl_cib {
-    xmlNode *config; /* <configuration>, or NULL after a failed read */
-    char *committed; /* private */
-};
-
-/* Fills in the zeroed `cib`. */
-kmr_err kmr_ctl_cib_read(struct kmr_ctl_cib *cib);
-
-/*
- * Applies what has changed in the copy since its read or its last commit, in
- * one step. Other changes of the CIB are kept. This needs quorum.
- */
-kmr_err kmr_ctl_cib_commit(struct kmr_ctl_cib *cib);
-
-/* Frees the members of `cib`. The attribute does so at the end of a scope. */
-void kmr_ctl_cib_clear(struct kmr_ctl_cib *cib);
-#define KMR_CTL_CIB_AUTO __attribute__((cleanup(kmr_ctl_cib_clear)))
+/* Returns the set `kind` of `resource` with the ID that pcs would choose. */
+xmlNode *kmr_ctl_cib_ensure_set(xmlNode *resource, const char *kind);
 
 /*
  * Gives `parent` a copy of `element`, in place of any child with the same ID.
@@ -92,5 +59,7 @@ xmlNode *kmr_ctl_cib_put(xmlNode *parent, const char *format, ...)
 /* Sets a meta attribute of `resource`, or removes it if `value` is NULL. */
 void kmr_ctl_cib_set_meta(xmlNode *resource, const char *name,
                           const char *value);
+
+#include "kemarictl/vm/former.h"
 
 #endif

@@ -8,6 +8,7 @@
 #include "kemarictl/vm/cib_rule.h"
 
 #define prop kmr_ctl_cib_prop
+#define meta kmr_ctl_cib_meta
 
 /* Returns a child of <configuration>, in the CIB that `element` is part of. */
 static const xmlNode *section(const xmlNode *element, const char *name)
@@ -35,42 +36,10 @@ static const xmlNode *child_with(const xmlNode *parent, const char *attr,
 
 static const char *property(const xmlNode *element, const char *name)
 {
-    return kmr_ctl_cib_value(section(element, "crm_config"),
-                             "cluster_property_set", name, NULL);
+    return kmr_ctl_cib_property(kmr_xml_find(element, "/cib/configuration"),
+                                name);
 }
 
-/* A resource inherits from its template, its parents and the defaults. */
-static const char *meta(const xmlNode *primitive, const char *name)
-{
-    const xmlNode *template = child_with(section(primitive, "resources"), "id",
-                                         prop(primitive, "template"));
-    const char *set = "meta_attributes";
-    const char *value = kmr_ctl_cib_value(primitive, set, name, primitive);
-
-    if (value[0] == '\0') {
-        value = kmr_ctl_cib_value(template, set, name, primitive);
-    }
-    for (const xmlNode *n = primitive->parent;
-         value[0] == '\0' && !kmr_xml_is(n, "resources"); n = n->parent) {
-        value = kmr_ctl_cib_value(n, set, name, primitive);
-    }
-    return value[0] != '\0'
-               ? value
-               : kmr_ctl_cib_value(section(primitive, "rsc_defaults"), set,
-                                   name, primitive);
-}
-
-static bool is_promoted_role(const char *role)
-{
-    return g_ascii_strcasecmp(role, "Promoted") == 0 ||
-           g_ascii_strcasecmp(role, "Master") == 0;
-}
-
-static bool is_unpromoted_role(const char *role)
-{
-    return g_ascii_strcasecmp(role, "Unpromoted") == 0 ||
-           g_ascii_strcasecmp(role, "Slave") == 0;
-}
 
 /* ---- Nodes ---- */
 
@@ -187,8 +156,8 @@ static void apply_location(const xmlNode *scored, const char *role,
             : g_ascii_strcasecmp(prop(scored, "node"), prop(node, "uname")) ==
                   0) {
         verdict->allowed |= score >= 0;
-        verdict->banned |=
-            score == -KMR_CTL_INFINITY && (promoted || !is_promoted_role(role));
+        verdict->banned |= score == -KMR_CTL_INFINITY &&
+                           (promoted || !kmr_ctl_cib_is_promoted(role));
     }
 }
 
@@ -277,8 +246,8 @@ static bool needs_ticket(const xmlNode *constraint, const xmlNode *primitive,
                            ? role_in(constraint, "rsc-role", primitive)
                            : NULL;
 
-    return role && !is_unpromoted_role(role) &&
-           (promoted || !is_promoted_role(role)) &&
+    return role && !kmr_ctl_cib_is_unpromoted(role) &&
+           (promoted || !kmr_ctl_cib_is_promoted(role)) &&
            !kmr_xml_prop_is(constraint, "loss-policy", "freeze");
 }
 
@@ -310,10 +279,10 @@ enum kmr_end kmr_ctl_intent_end(const xmlNode *primitive, bool promoted)
     const char *role = meta(primitive, "target-role");
     bool all_in_standby = true, all_banned = true;
 
-    if (g_ascii_strcasecmp(role, "Stopped") == 0 ||
+    if (kmr_ctl_cib_is_stopped(role) ||
         kmr_ctl_cib_is_true(property(primitive, "stop-all-resources")) ||
         strcmp(meta(primitive, "clone-max"), "0") == 0 ||
-        (promoted && (is_unpromoted_role(role) ||
+        (promoted && (kmr_ctl_cib_is_unpromoted(role) ||
                       strcmp(meta(primitive, "promoted-max"), "0") == 0))) {
         return KMR_END_DISABLED;
     }
@@ -373,7 +342,8 @@ static void require_below(GArray *list, const xmlNode *parent, const char *id,
 static void require(GArray *list, const xmlNode *ref, const char *attr,
                     const char *state, struct kmr_ctl_requirement how)
 {
-    how.promoted = is_promoted_role(state) || strcmp(state, "promote") == 0;
+    how.promoted =
+        kmr_ctl_cib_is_promoted(state) || strcmp(state, "promote") == 0;
     if (strcmp(state, "stop") != 0 && strcmp(state, "demote") != 0) {
         require_below(list, section(ref, "resources"), prop(ref, attr), how);
     }
@@ -383,7 +353,7 @@ static bool is_startup(const char *action_or_role)
 {
     return strcmp(action_or_role, "stop") != 0 &&
            strcmp(action_or_role, "demote") != 0 &&
-           !is_unpromoted_role(action_or_role);
+           !kmr_ctl_cib_is_unpromoted(action_or_role);
 }
 
 /*

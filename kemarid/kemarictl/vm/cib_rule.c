@@ -48,6 +48,21 @@ bool kmr_ctl_cib_is_false(const char *value)
                      (const char *[]){ "false", "no", "n", "off", "0", NULL });
 }
 
+bool kmr_ctl_cib_is_stopped(const char *role)
+{
+    return is_one_of(role, (const char *[]){ "Stopped", NULL });
+}
+
+bool kmr_ctl_cib_is_promoted(const char *role)
+{
+    return is_one_of(role, (const char *[]){ "Promoted", "Master", NULL });
+}
+
+bool kmr_ctl_cib_is_unpromoted(const char *role)
+{
+    return is_one_of(role, (const char *[]){ "Unpromoted", "Slave", NULL });
+}
+
 int kmr_ctl_cib_score(const char *value)
 {
     gint64 score = g_ascii_strtoll(value, NULL, 10);
@@ -265,6 +280,8 @@ bool kmr_ctl_cib_rule_holds(const xmlNode *rule,
     return holds(rule, scope, 0);
 }
 
+/* ---- Attribute sets ---- */
+
 const char *kmr_ctl_cib_value(const xmlNode *parent, const char *set,
                               const char *name, const xmlNode *primitive)
 {
@@ -294,4 +311,45 @@ const char *kmr_ctl_cib_value(const xmlNode *parent, const char *set,
         }
     }
     return value;
+}
+
+static const xmlNode *template_of(const xmlNode *primitive,
+                                  const xmlNode *resources)
+{
+    const char *id = kmr_ctl_cib_prop(primitive, "template");
+
+    KMR_CTL_EACH_CHILD(child, id[0] ? resources : NULL) {
+        if (kmr_xml_prop_is(child, "id", id)) {
+            return child;
+        }
+    }
+    return NULL;
+}
+
+const char *kmr_ctl_cib_meta(const xmlNode *primitive, const char *name)
+{
+    const xmlNode *resources = kmr_xml_find(primitive, "ancestor::resources");
+    const char *set = "meta_attributes";
+    const char *value = kmr_ctl_cib_value(primitive, set, name, primitive);
+
+    if (value[0] || !resources) {
+        return value;
+    }
+    value = kmr_ctl_cib_value(template_of(primitive, resources), set, name,
+                              primitive);
+    for (const xmlNode *n = primitive->parent; !value[0] && n != resources;
+         n = n->parent) {
+        value = kmr_ctl_cib_value(n, set, name, primitive);
+    }
+    if (value[0]) {
+        return value;
+    }
+    return kmr_ctl_cib_value(kmr_xml_child(resources->parent, "rsc_defaults"),
+                             set, name, primitive);
+}
+
+const char *kmr_ctl_cib_property(const xmlNode *config, const char *name)
+{
+    return kmr_ctl_cib_value(kmr_xml_child(config, "crm_config"),
+                             "cluster_property_set", name, NULL);
 }

@@ -50,4 +50,18 @@ bool kmr_ctl_cib_rule_holds(const xmlNode *rule,
 const char *kmr_ctl_cib_value(const xmlNode *parent, const char *set,
                               const char *name, const xmlNode *primitive);
 
+/*
+ * Returns a meta attribute as Pacemaker resolves it, or "": from the primitive,
+ * its template, its parents, or else rsc_defaults.
+ */
+const char *kmr_ctl_cib_meta(const xmlNode *primitive, const char *name);
+
+/* Returns a cluster property in the <configuration> `config`, or "". */
+const char *kmr_ctl_cib_property(const xmlNode *config, const char *name);
+
+/* These accept each spelling of a role that Pacemaker does. */
+bool kmr_ctl_cib_is_stopped(const char *role);
+bool kmr_ctl_cib_is_promoted(const char *role);
+bool kmr_ctl_cib_is_unpromoted(const char *role);
+
 #endif

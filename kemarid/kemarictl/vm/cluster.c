@@ -13,9 +13,11 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/util/wait.h"
 
 #define QUERY_TIMEOUT_MS 30000u
 #define CHANGE_TIMEOUT_MS 90000u
+#define AWAIT_TIMEOUT_MS 180000u
 #define NOT_CONNECTED 102 /* an exit status of Pacemaker's tools */
 #define ANY_CIB (KMR_CTL_CLUSTER_CIB | KMR_CTL_CLUSTER_CONFIG)
 
@@ -206,6 +208,21 @@ kmr_err kmr_ctl_cluster_load(struct kmr_ctl_cluster *cluster, unsigned parts)
     return kmr_ctl_cluster_require(cluster, parts);
 }
 
+kmr_err kmr_ctl_cluster_await(struct kmr_ctl_cluster *cluster, const char *verb,
+                              const char *id, const char *condition)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = AWAIT_TIMEOUT_MS };
+
+    while (kmr_ctl_wait_next(&wait)) {
+        TRY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CIB));
+        if (kmr_xml_findf(cluster->cib, "self::*[%s]", condition)) {
+            return 0;
+        }
+    }
+    return kmr_ctl_fail(-ETIMEDOUT,
+                        "Pacemaker does not %s %s; see `pcs status`", verb, id);
+}
+
 static kmr_err parse_part(struct kmr_ctl_cluster *cluster, enum source source,
                           const char *text)
 {
@@ -287,18 +304,49 @@ static kmr_err make_patch(const char *old, const char *new, char **ret_patch)
                                        QUERY_TIMEOUT_MS, ret_patch));
 }
 
-/* The snapshot may be hours old, so this asks again. */
-static kmr_err require_quorum(void)
+/* Gets the live <cib> without its children, as a scratch value. */
+static kmr_err query_root(const xmlNode **ret_root)
 {
     g_autofree char *out = NULL;
-    g_autoptr(xmlDoc) doc = NULL;
+    xmlDoc *doc = NULL;
 
     TRY(explain(kmr_ctl_program_run(
         KMR_ARGV("cibadmin", "--query", "--no-children", "--xpath", "/cib"),
         NULL, QUERY_TIMEOUT_MS, &out)));
     TRY(parse_xml(CIB, out, &doc));
-    if (!kmr_xml_find(xmlDocGetRootElement(doc),
-                      "@have-quorum[.='1' or .='true']")) {
+    *ret_root =
+        xmlDocGetRootElement(kmr_ctl_keep(doc, (GDestroyNotify)xmlFreeDoc));
+    return 0;
+}
+
+/* Pacemaker raises this version at each change of the configuration. */
+static const char *version_of(const xmlNode *cib)
+{
+    return kmr_ctl_text("%s.%s", kmr_ctl_xml_str(cib, "@admin_epoch"),
+                        kmr_ctl_xml_str(cib, "@epoch"));
+}
+
+kmr_err kmr_ctl_cluster_begin(struct kmr_ctl_cluster *cluster,
+                              xmlNode **ret_config)
+{
+    const xmlNode *live = NULL;
+
+    if (cluster->cib) {
+        TRY(query_root(&live));
+    }
+    if (!live || !g_str_equal(version_of(live), version_of(cluster->cib))) {
+        TRY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CIB));
+    }
+    return kmr_ctl_cluster_edit(cluster, ret_config);
+}
+
+/* The snapshot may be hours old, so this asks again. */
+static kmr_err require_quorum(void)
+{
+    const xmlNode *live;
+
+    TRY(query_root(&live));
+    if (!kmr_xml_find(live, "@have-quorum[.='1' or .='true']")) {
         return kmr_ctl_fail(
             -ENOLINK,
             "this node has no quorum; start more nodes, and try again");
@@ -317,7 +365,9 @@ kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster, xmlNode *config)
     if (!strchr(patch, '<')) {
         return 0;
     }
-    TRY(require_quorum());
+    if (!cluster->without_quorum) {
+        TRY(require_quorum());
+    }
     TRY(explain(
         kmr_ctl_program_run(KMR_ARGV("cibadmin", "--patch", "--xml-pipe"),
                             patch, CHANGE_TIMEOUT_MS, NULL)));
@@ -326,7 +376,17 @@ kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster, xmlNode *config)
     return kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CIB);
 }
 
-/* ---- Requests to the controller ---- */
+/* ---- Pacemaker's state ---- */
+
+kmr_err kmr_ctl_cluster_drop_status(const char *xpath)
+{
+    TRY(require_quorum());
+    return explain(
+        kmr_ctl_program_run(KMR_ARGV("cibadmin", "--delete-all", "--force",
+                                     "--xpath",
+                                     kmr_ctl_text("/cib/status/%s", xpath)),
+                            NULL, CHANGE_TIMEOUT_MS, NULL));
+}
 
 kmr_err kmr_ctl_cluster_cleanup(const char *id)
 {

@@ -30,6 +30,7 @@ enum kmr_ctl_cluster_part {
 /* A zeroed snapshot is empty. A pointer into a part ends with its next load. */
 struct kmr_ctl_cluster {
     uint32_t timeout_ms; /* The caller may shorten the wait for each part. */
+    bool without_quorum; /* The caller only stops a guest, which cannot wait. */
 
     /* These are NULL while their part is absent. */
     const xmlNode *cib;    /* <cib> */
@@ -82,6 +83,33 @@ kmr_err kmr_ctl_cluster_edit(const struct kmr_ctl_cluster *cluster,
  */
 kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster,
                                xmlNode *config);
+
+/*
+ * Changes the present CIB by `edit`, which gets a copy of the configuration and
+ * the further arguments. This serves a step that was not planned in advance.
+ */
+#define KMR_CTL_CLUSTER_CHANGE(cluster, edit, ...)                            \
+    ({                                                                        \
+        xmlNode *config_;                                                     \
+                                                                              \
+        kmr_ctl_cluster_begin(cluster, &config_)                            \
+            ?: edit(config_, __VA_ARGS__)                                   \
+            ?: kmr_ctl_cluster_commit(cluster, config_); \
+    })
+
+/* Like kmr_ctl_cluster_edit(), but first loads the CIB if it has changed. */
+kmr_err kmr_ctl_cluster_begin(struct kmr_ctl_cluster *cluster,
+                              xmlNode **ret_config);
+
+/*
+ * Loads the CIB until <cib> meets the XPath `condition`, for up to three
+ * minutes. The error then is "Pacemaker does not VERB ID".
+ */
+kmr_err kmr_ctl_cluster_await(struct kmr_ctl_cluster *cluster, const char *verb,
+                              const char *id, const char *condition);
+
+/* Deletes what `xpath` selects below <status>, which no commit changes. */
+kmr_err kmr_ctl_cluster_drop_status(const char *xpath);
 
 /* Makes Pacemaker forget the failures of the resource `id`. */
 kmr_err kmr_ctl_cluster_cleanup(const char *id);

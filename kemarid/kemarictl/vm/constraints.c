@@ -8,7 +8,6 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/client.h"
 
 /*
  * A service runs on each host, as a cloned Filesystem does. DRBD with a single
@@ -341,9 +340,7 @@ void kmr_ctl_constraints_complete(xmlNode *config, GString *changes)
     xmlNode *constraints = kmr_xml_child(config, "constraints"), *found;
 
     for (size_t i = 0; i < G_N_ELEMENTS(incomplete); i++) {
-        /* The agent of 0.2 shuts a guest down that breaks a constraint. */
-        while ((found = kmr_xml_find(constraints, incomplete[i].path)) &&
-               !kmr_ctl_client_may_have_0_2()) {
+        while ((found = kmr_xml_find(constraints, incomplete[i].path))) {
             g_autofree char *id = kmr_xml_text(kmr_xml_find(found, "@id"));
             g_autofree char *line = g_strdup_printf(
                 "The constraint %s now applies to the promoted role.\n", id);

@@ -41,8 +41,7 @@ void kmr_ctl_constraints_rename(xmlNode *config, const char *from,
  * guests, if it names no role. Every node has an instance of such a clone, so
  * the constraint would have no effect, or stop them all. The same is done for a
  * colocated VM's preferred nodes. Appends a line to `changes` for each
- * constraint that it has changed. Nothing changes unless kemarid reports that
- * no node runs release 0.2.
+ * constraint that it has changed. 
  */
 void kmr_ctl_constraints_complete(xmlNode *config, GString *changes);
 

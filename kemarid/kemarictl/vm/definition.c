@@ -34,9 +34,12 @@
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition_file.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cib_rule.h"
 
 #define FORMAT_VERSION 1
-#define TEMPLATE KMR_CTL_CIB_RESOURCES "/template[@id='kemari-definition-%s']"
+#define ID "kemari-definition-%s"
+#define TEMPLATE KMR_CTL_CIB_RESOURCES "/template[@id='" ID "']"
 
 /*
  * Values are percent-encoded, because Pacemaker 2.1 does not preserve newlines,
@@ -91,6 +94,7 @@ void kmr_ctl_definition_free(struct kmr_ctl_definition *definition)
     if (definition) {
         g_free(definition->vm);
         g_free(definition->xml);
+        kmr_ctl_domain_unref(definition->domain);
         g_free(definition->origin);
         g_free(definition->file);
         g_free(definition);
@@ -116,15 +120,27 @@ static kmr_err check_name(const char *vm)
 static char *read_value(const xmlNode *template, const char *vm,
                         const char *name)
 {
-    g_autofree char *path =
-        g_strdup_printf("instance_attributes/nvpair[@id='kemari-%s-%s']", name,
-                        vm);
-    xmlChar *value = xmlGetProp(kmr_xml_find(template, path), BAD_CAST "value");
-    char *decoded =
-        value && *value ? g_uri_unescape_string((char *)value, NULL) : NULL;
+    const char *value = kmr_ctl_cib_prop(
+        kmr_xml_findf(template,
+                      "instance_attributes/nvpair[@id='kemari-%s-%s']", name,
+                      vm),
+        "value");
 
-    xmlFree(value);
-    return decoded;
+    return *value ? g_uri_unescape_string(value, NULL) : NULL;
+}
+
+/* Gives the definition its parsed domain. */
+static kmr_err parse_domain(struct kmr_ctl_definition *definition,
+                            const char *source)
+{
+    KMR_CTL_SCRATCH_SCOPE;
+    struct kmr_ctl_domain *domain;
+
+    TRY(kmr_ctl_domain_parse(definition->xml, source, &domain));
+    kmr_ctl_domain_set_replicated(domain, definition->storage ==
+                                              KMR_CTL_STORAGE_REPLICATED);
+    definition->domain = kmr_ctl_domain_ref(domain);
+    return 0;
 }
 
 static bool has_valid_origin(const struct kmr_ctl_definition *definition)
@@ -149,70 +165,58 @@ static struct kmr_ctl_definition *parse_template(const xmlNode *template,
     struct kmr_ctl_definition *definition =
         g_new0(struct kmr_ctl_definition, 1);
     g_autofree char *disks = read_value(template, vm, "disks");
-    const char *xml = definition->xml = read_value(template, vm, "domain");
-    struct kmr_domxml *dom = NULL;
+
 
     definition->vm = g_strdup(vm);
+    definition->xml = read_value(template, vm, "domain");
     definition->origin = read_value(template, vm, "origin");
     if (QUIETLY(check_format(template, vm)) != 0 || !disks ||
         !kmr_ctl_definition_parse_storage(disks, &definition->storage) ||
-        !has_valid_origin(definition) || !xml ||
-        kmr_domxml_read_text(xml, strlen(xml), vm, &dom, NULL) != 0 ||
-        strcmp(kmr_domxml_name(dom), vm) != 0) {
+        !has_valid_origin(definition) || !definition->xml ||
+        QUIETLY(parse_domain(definition, vm)) != 0 ||
+        strcmp(definition->domain->vm, vm) != 0) {
         g_clear_pointer(&definition, kmr_ctl_definition_free);
     }
-    kmr_domxml_free(dom);
     return definition;
 }
 
-kmr_err kmr_ctl_definition_load(const char *vm,
+kmr_err kmr_ctl_definition_load(const xmlNode *config, const char *vm,
                                 struct kmr_ctl_definition **ret_definition)
 {
-    g_autofree char *path = g_strdup_printf(TEMPLATE, vm);
-    struct kmr_ctl_definition *definition;
-    const xmlNode *template;
-    xmlDoc *doc;
-    int err = 0;
-
     TRY(check_name(vm));
-    TRY(kmr_ctl_cib_query(path, &doc));
-    template = kmr_xml_child(xmlDocGetRootElement(doc), "template");
+    TRY(kmr_ctl_cib_require(config));
+    const xmlNode *template = kmr_xml_findf(config, TEMPLATE, vm);
+
     if (!template) {
-        err = kmr_ctl_fail(-ENOENT,
-                           "%s is not defined; run: kemarictl define FILE", vm);
-    } else if ((definition = parse_template(template, vm))) {
-        *ret_definition = definition;
-    } else if (!(err = check_format(template, vm))) {
-        err = kmr_ctl_fail(-EUCLEAN,
-                           "the definition of %s is damaged; run: "
-                           "kemarictl define FILE --disks=MODE",
-                           vm);
+        return kmr_ctl_fail(-ENOENT,
+                            "%s is not defined; run: kemarictl define FILE",
+                            vm);
     }
-    xmlFreeDoc(doc);
-    return err;
+    TRY(check_format(template, vm));
+    struct kmr_ctl_definition *definition = parse_template(template, vm);
+
+    if (!definition) {
+        return kmr_ctl_fail(-EUCLEAN,
+                            "the definition of %s is damaged; run: "
+                            "kemarictl define FILE --disks=MODE",
+                            vm);
+    }
+    *ret_definition = definition;
+    return 0;
 }
 
-kmr_err kmr_ctl_definition_list(char ***ret_vms)
+GStrv kmr_ctl_definition_list(const xmlNode *config)
 {
     static const char prefix[] = "kemari-disks-";
     g_autoptr(GStrvBuilder) vms = g_strv_builder_new();
-    xmlDoc *doc;
 
-    TRY(kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
-                          "/template/*/nvpair[@name='disks']",
-                          &doc));
-    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
-         n = xmlNextElementSibling(n)) {
-        char id[KMR_CTL_RESOURCE_ID_MAX];
-
-        if (kmr_xml_prop(n, "id", id, sizeof(id)) &&
-            g_str_has_prefix(id, prefix)) {
-            g_strv_builder_add(vms, id + strlen(prefix));
-        }
+    KMR_XML_EACH(
+        pair, config,
+        "resources/template/*/nvpair[@name='disks'][starts-with(@id, '%s')]",
+        prefix) {
+        g_strv_builder_add(vms, kmr_ctl_cib_prop(pair, "id") + strlen(prefix));
     }
-    xmlFreeDoc(doc);
-    *ret_vms = g_strv_builder_end(vms);
-    return 0;
+    return g_strv_builder_end(vms);
 }
 
 /* A file does not have to name the image, which kemarid then adds. */
@@ -248,6 +252,9 @@ static kmr_err read_from_file(const char *vm,
         return -EIO;
     }
     add_tpm_image(definition);
+    if (parse_domain(definition, resource->config) != 0) {
+        return -EIO;
+    }
     definition->vm = g_strdup(vm);
     definition->file = g_strdup(resource->config);
     definition->origin =
@@ -256,30 +263,27 @@ static kmr_err read_from_file(const char *vm,
     return 0;
 }
 
-kmr_err kmr_ctl_definition_get(const char *vm,
+kmr_err kmr_ctl_definition_get(const xmlNode *config, const char *vm,
                                struct kmr_ctl_definition **ret_definition)
 {
-    struct kmr_ctl_vm_resource resource;
-    g_autofree char *error = NULL;
-    int err = CATCH(&error, kmr_ctl_vm_resource_find(vm, &resource));
+    struct kmr_ctl_vm_resource resource =
+        kmr_ctl_vm_resource_parse(kmr_ctl_vm_resource_primitive(config, vm));
 
-    if (err && err != -ENOENT) {
-        return kmr_ctl_fail(err, "%s", error);
-    }
-    return !err && resource.config[0]
+    return resource.config[0]
                ? read_from_file(vm, &resource, ret_definition)
-               : kmr_ctl_definition_load(vm, ret_definition);
+               : kmr_ctl_definition_load(config, vm, ret_definition);
 }
 
 struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
     const xmlNode *primitive)
 {
     struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
-    g_autofree char *path = g_strdup_printf(TEMPLATE, resource.vm);
+
     struct kmr_ctl_definition *definition = NULL;
 
     if (!resource.config[0]) {
-        return parse_template(kmr_xml_find(primitive, path), resource.vm);
+        return parse_template(kmr_xml_findf(primitive, TEMPLATE, resource.vm),
+                              resource.vm);
     }
     if (kmr_ctl_definition_file_responds(resource.config)) {
         QUIETLY(read_from_file(resource.id, &resource, &definition));
@@ -289,19 +293,17 @@ struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
 
 /* ---- Writing ---- */
 
-static kmr_err check_domain(const struct kmr_domxml *dom, const char *vm)
+static kmr_err check_domain(const struct kmr_ctl_domain *domain, const char *vm)
 {
-    const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
-
-    if (strcmp(kmr_domxml_name(dom), vm) != 0) {
+    if (strcmp(domain->vm, vm) != 0) {
         g_autofree char *name = kmr_vm_id_name(vm);
 
         return kmr_ctl_fail(-EINVAL,
                             "the domain's <name> is %s, but must be %s",
-                            kmr_domxml_domain_name(dom), name);
+                            domain->name, name);
     }
     for (size_t i = 0; i < G_N_ELEMENTS(secrets); i++) {
-        const xmlNode *node = kmr_xml_find(root, secrets[i].path);
+        const xmlNode *node = kmr_xml_find(domain->root, secrets[i].path);
 
         if (node) {
             return kmr_ctl_fail(
@@ -318,9 +320,7 @@ kmr_err kmr_ctl_definition_validate(const struct kmr_ctl_definition *definition)
 {
     const char *vm = definition->vm;
     size_t len = strlen(definition->xml);
-    struct kmr_domxml_error error = { 0 };
-    struct kmr_domxml *dom;
-    int err = 0;
+    struct kmr_ctl_domain *domain;
 
     TRY(check_name(vm));
     if (definition->file) {
@@ -339,50 +339,43 @@ kmr_err kmr_ctl_definition_validate(const struct kmr_ctl_definition *definition)
                             "the XML of %s has %zu bytes; the limit is %d", vm,
                             len, KMR_CTL_DEFINITION_XML_MAX);
     }
-    if (kmr_domxml_read_text(definition->xml, len, vm, &dom, &error) != 0) {
-        return kmr_ctl_fail(-EINVAL, "%s", error.text);
+    if (kmr_ctl_domain_parse(definition->xml, vm, &domain) != 0) {
+        return -EINVAL;
     }
-    err = check_domain(dom, vm);
-    kmr_domxml_free(dom);
-    return err;
+    return check_domain(domain, vm);
 }
 
-static void append_value(GString *xml, const char *vm, const char *name,
-                         const char *value)
+static void put_value(xmlNode *set, const char *vm, const char *name,
+                      const char *value)
 {
     g_autofree char *encoded =
         g_uri_escape_string(value ? value : "", UNENCODED, FALSE);
-    g_autofree char *nvpair = g_markup_printf_escaped(
-        "<nvpair id='kemari-%s-%s' name='%s' value='%s'/>", name, vm, name,
-        encoded);
 
-    g_string_append(xml, nvpair);
+    kmr_ctl_cib_put(set, "<nvpair id='kemari-%s-%s' name='%s' value='%s'/>",
+                    name, vm, name, encoded);
 }
 
-kmr_err kmr_ctl_definition_set(const struct kmr_ctl_definition *definition)
+kmr_err kmr_ctl_definition_set(xmlNode *config,
+                               const struct kmr_ctl_definition *definition)
 {
     const char *vm = definition->vm;
-    g_autoptr(GString) xml = g_string_new(NULL);
 
     TRY(kmr_ctl_definition_validate(definition));
-    g_string_printf(xml,
-                    "<template id='kemari-definition-%s' class='ocf' "
-                    "provider='kemari' type='vm' "
-                    "description='Maintained by kemarictl; do not refer to it'>"
-                    "<instance_attributes id='kemari-attributes-%s'>",
-                    vm, vm);
-    append_value(xml, vm, "disks", storage_names[definition->storage]);
-    append_value(xml, vm, "origin", definition->origin);
-    append_value(xml, vm, "domain", definition->xml);
-    append_value(xml, vm, "format", G_STRINGIFY(FORMAT_VERSION));
-    g_string_append(xml, "</instance_attributes></template>");
-    return kmr_ctl_cib_merge(xml->str);
+    xmlNode *template = kmr_ctl_cib_put_record(config, kmr_ctl_text(ID, vm),
+                                               KMR_CTL_CIB_NOTICE);
+    xmlNode *set =
+        kmr_ctl_cib_put(template,
+                        "<instance_attributes id='kemari-attributes-%s'/>", vm);
+
+    put_value(set, vm, "disks", storage_names[definition->storage]);
+    put_value(set, vm, "origin", definition->origin);
+    put_value(set, vm, "domain", definition->xml);
+    put_value(set, vm, "format", G_STRINGIFY(FORMAT_VERSION));
+    return 0;
 }
 
-kmr_err kmr_ctl_definition_remove(const char *vm)
+kmr_err kmr_ctl_definition_remove(xmlNode *config, const char *vm)
 {
-    g_autofree char *path = g_strdup_printf(TEMPLATE, vm);
-    int err = check_name(vm);
-
-    return err ? err : kmr_ctl_cib_delete(path);
+    TRY(check_name(vm));
+    return kmr_ctl_cib_remove(config, kmr_ctl_text(ID, vm));
 }

@@ -8,7 +8,7 @@
  * affect a running QEMU: each node reads it again before a boot, and before it
  * opens its replica for a standby.
  *
- * The functions block, and follow error.h.
+ * `config` is the <configuration> of a snapshot, or of its copy (cluster.h).
  */
 
 #include <stdbool.h>
@@ -16,6 +16,7 @@
 #include <libxml/tree.h>
 
 #include "kemarictl/util/error.h"
+#include "kemarictl/disk/domain.h"
 
 #define KMR_CTL_DEFINITION_XML_MAX 65536 /* bytes */
 
@@ -29,6 +30,8 @@ enum kmr_ctl_storage {
 struct kmr_ctl_definition {
     char *vm;
     char *xml;
+    struct kmr_ctl_domain
+        *domain; /* the parsed `xml`, which each reader sets */
     enum kmr_ctl_storage storage;
     char *origin; /* with replicated disks, the node with the initial data */
     char *file;   /* the resource's `config` parameter, or NULL */
@@ -54,7 +57,7 @@ void kmr_ctl_definition_cleanup(struct kmr_ctl_definition **definition);
  * `config`, the result comes from the parameters and from this node's `file`.
  * Returns -ENOENT only if the VM is certainly not defined.
  */
-kmr_err kmr_ctl_definition_get(const char *vm,
+kmr_err kmr_ctl_definition_get(const xmlNode *config, const char *vm,
                                struct kmr_ctl_definition **ret_definition);
 
 /*
@@ -73,22 +76,22 @@ kmr_err kmr_ctl_definition_validate(
     const struct kmr_ctl_definition *definition);
 
 /*
- * Validates a definition, and creates or replaces it in one step. This needs
- * quorum. The caller holds the VM's lock from before it got the definition.
+ * Validates a definition, and creates or replaces it. The caller holds the VM's lock from before it got the definition.
  */
-kmr_err kmr_ctl_definition_set(const struct kmr_ctl_definition *definition);
+kmr_err kmr_ctl_definition_set(xmlNode *config,
+                               const struct kmr_ctl_definition *definition);
 
 /*
  * Gets the definition in the CIB, whatever the parameters of the VM's resource
  * are. Returns -ENOENT only if there is certainly none.
  */
-kmr_err kmr_ctl_definition_load(const char *vm,
+kmr_err kmr_ctl_definition_load(const xmlNode *config, const char *vm,
                                 struct kmr_ctl_definition **ret_definition);
 
-/* Gets the names of the VMs that are defined in the CIB, for g_strfreev(). */
-kmr_err kmr_ctl_definition_list(char ***ret_vms);
+/* Returns the names of the VMs defined in the CIB, for g_strfreev(). */
+GStrv kmr_ctl_definition_list(const xmlNode *config);
 
-/* Removes the definition and site record of `vm`. Delete its resource first. */
-kmr_err kmr_ctl_definition_remove(const char *vm);
+/* Removes the definition of `vm`. Delete its resource first. */
+kmr_err kmr_ctl_definition_remove(xmlNode *config, const char *vm);
 
 #endif

@@ -12,35 +12,37 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/definition.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cluster.h"
 
-/* Returns a text of the VM's definition, or NULL. */
-static const char *look_up(const char *vm,
-                           const char *(*get)(const struct kmr_domxml *dom))
+/* Returns the VM's domain as a scratch value, or NULL. */
+static const struct kmr_ctl_domain *look_up(const char *vm)
 {
+    /* An ID keeps its name, so only an unknown one needs a newer snapshot. */
+    static struct kmr_ctl_cluster cluster;
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    g_autofree char *cache = g_strdup_printf(KMR_DOMXML_CACHE_DIR "%s.xml", vm);
-    struct kmr_domxml *dom = NULL;
-    const char *text = NULL;
+    struct kmr_ctl_domain *domain;
 
     /* The status of a host must not depend on Pacemaker. */
-    if (kmr_domxml_read_file(cache, &dom, NULL) == 0 ||
-        (QUIETLY(kmr_ctl_definition_get(vm, &definition)) == 0 &&
-         kmr_domxml_read_text(definition->xml, strlen(definition->xml), vm,
-                              &dom, NULL) == 0)) {
-        text = g_intern_string(get(dom));
+    if (QUIETLY(kmr_ctl_domain_read_file(
+            kmr_ctl_text(KMR_DOMXML_CACHE_DIR "%s.xml", vm), &domain)) == 0) {
+        return domain;
     }
-    kmr_domxml_free(dom);
-    return text;
+    if (QUIETLY(kmr_ctl_definition_get(cluster.config, vm, &definition)) != 0) {
+        QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
+        QUIETLY(kmr_ctl_definition_get(cluster.config, vm, &definition));
+    }
+    return definition ? kmr_ctl_domain_copy(definition->domain) : NULL;
 }
 
 const char *kmr_ctl_domain_name(const char *vm)
 {
+    KMR_CTL_SCRATCH_SCOPE;
     g_autofree char *name = kmr_vm_id_name(vm);
-    const char *defined = kmr_vm_id_is_derived(vm) && strcmp(name, vm) == 0
-                              ? look_up(vm, kmr_domxml_domain_name)
-                              : NULL;
+    const struct kmr_ctl_domain *domain =
+        kmr_vm_id_is_derived(vm) && strcmp(name, vm) == 0 ? look_up(vm) : NULL;
 
-    return defined ? defined : g_intern_string(name);
+    return g_intern_string(domain ? domain->name : name);
 }
 
 void kmr_ctl_domain_add_names(json_t *reply)
@@ -60,7 +62,7 @@ void kmr_ctl_domain_add_names(json_t *reply)
 
 const char *kmr_ctl_domain_word(const char *vm)
 {
-    const char *name = kmr_ctl_domain_name(vm), *uuid;
+    const char *name = kmr_ctl_domain_name(vm);
     g_autofree char *quoted = NULL, *word = NULL;
 
     /* `virsh destroy 101` would end the domain that has the number 101. */
@@ -68,8 +70,10 @@ const char *kmr_ctl_domain_word(const char *vm)
         if (QUIETLY(kmr_ctl_program_virsh_domain(vm, &word)) == 0) {
             return g_intern_string(word);
         }
-        if ((uuid = look_up(vm, kmr_domxml_uuid))) {
-            return uuid;
+        const struct kmr_ctl_domain *domain = look_up(vm);
+
+        if (domain) {
+            return g_intern_string(domain->uuid);
         }
     }
     if (kmr_text_is_name(name)) {

@@ -13,7 +13,7 @@
 #define LOCK_NAME "node/%s"
 #define CANCEL_NAME "cancel/%s"
 #define CANCEL_TIMEOUT_MS 60000u /* The drain may be asking Pacemaker. */
-#define PACEMAKER_TIMEOUT_S 20
+
 
 kmr_err kmr_ctl_drained_announce(const char *node,
                                  struct kmr_ctl_lock **ret_lock)
@@ -57,7 +57,8 @@ bool kmr_ctl_drained_is_canceled(const char *node)
     return kmr_ctl_lock_is_held(name, "");
 }
 
-kmr_err kmr_ctl_drained_check(const char *vm, const char *node)
+kmr_err kmr_ctl_drained_check(struct kmr_ctl_cluster *cluster, const char *vm,
+                              const char *node)
 {
     if (kmr_ctl_drained_is_announced(node)) {
         return kmr_ctl_fail(
@@ -67,9 +68,9 @@ kmr_err kmr_ctl_drained_check(const char *vm, const char *node)
             vm, node, node);
     }
     /* A drain that has just ended has left the node in standby mode. */
-    kmr_ctl_pacemaker_refresh(0, PACEMAKER_TIMEOUT_S);
-    if (kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
-                      "node[@name='%s'][@standby='true']", node)) {
+    QUIETLY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_MON));
+    if (kmr_xml_prop_is(kmr_ctl_pacemaker_node(cluster, node), "standby",
+                        "true")) {
         return kmr_ctl_fail(
             -EBUSY,
             "%s could not run on %s, which is drained; use another node, or "

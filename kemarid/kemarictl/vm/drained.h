@@ -11,6 +11,7 @@
 
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/lock.h"
+#include "kemarictl/vm/cluster.h"
 
 /* Announces the drain of `node`, until kmr_ctl_lock_release(). */
 kmr_err kmr_ctl_drained_announce(const char *node,
@@ -26,6 +27,7 @@ kmr_err kmr_ctl_drained_cancel(const char *node);
 bool kmr_ctl_drained_is_canceled(const char *node);
 
 /* Fails if `node` is being drained, or is in Pacemaker's standby mode. */
-kmr_err kmr_ctl_drained_check(const char *vm, const char *node);
+kmr_err kmr_ctl_drained_check(struct kmr_ctl_cluster *cluster, const char *vm,
+                              const char *node);
 
 #endif

@@ -7,21 +7,18 @@
  * so that each node knows it without access to the backups.
  */
 
-#include <stdbool.h>
 #include <time.h>
+
+#include <libxml/tree.h>
 
 #include "kemarictl/util/error.h"
 
-/* Records a backup that began at `began`. */
-kmr_err kmr_ctl_last_backup_set(const char *vm, time_t began);
+/* Records a backup that began at `began`, in a copy of the configuration. */
+kmr_err kmr_ctl_last_backup_set(xmlNode *config, const char *vm, time_t began);
 
-/*
- * Returns when the last backup began, or 0 if there is none or Pacemaker does
- * not answer. The result is cached for 30 s.
- */
-time_t kmr_ctl_last_backup_get(const char *vm);
+/* Returns when the last backup began, or 0 if `config` knows of none. */
+time_t kmr_ctl_last_backup_time(const xmlNode *config, const char *vm);
 
-/* Formats the age of the last backup. Returns false if there is none. */
-bool kmr_ctl_last_backup_age(const char *vm, char *ret_text, size_t size);
+#include "kemarictl/vm/former.h"
 
 #endif

@@ -5,10 +5,11 @@
 #include <string.h>
 
 #include <glib.h>
+#include <time.h>
 
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/scratch.h"
 
 /* libvirt keeps only one element of each namespace in <metadata>. */
 #define NAMESPACE "urn:x-kemari:on-poweroff:1"
@@ -36,38 +37,27 @@ bool kmr_ctl_on_poweroff_set(xmlNode *root, const char *action)
     return true;
 }
 
-bool kmr_ctl_on_poweroff_stays_off(const char *xml)
+bool kmr_ctl_on_poweroff_stays_off(const xmlNode *root)
 {
-    g_autoptr(xmlDoc) doc = kmr_xml_parse(xml, strlen(xml));
-
-    return kmr_xml_find(xmlDocGetRootElement(doc),
-                        ELEMENT "[normalize-space()='destroy']") != NULL;
+    return kmr_xml_find(root, ELEMENT "[normalize-space()='destroy']");
 }
 
-kmr_err kmr_ctl_on_poweroff_request_reboot(const char *vm)
+kmr_err kmr_ctl_on_poweroff_request_reboot(xmlNode *config, const char *vm)
 {
-    g_autofree char *now_s =
-        g_strdup_printf("%" G_GINT64_FORMAT,
-                        g_get_real_time() / G_USEC_PER_SEC);
-
-    return kmr_ctl_vm_resource_set_meta(vm, REBOOT, now_s);
+    return kmr_ctl_vm_resource_set_note(config, vm, REBOOT,
+                                        kmr_ctl_text("%lld",
+                                                     (long long)time(NULL)));
 }
 
-bool kmr_ctl_on_poweroff_take_reboot(const char *vm)
+bool kmr_ctl_on_poweroff_take_reboot(struct kmr_ctl_cluster *cluster,
+                                     const char *vm)
 {
-    g_autofree char *path =
-        g_strdup_printf(KMR_CTL_CIB_RESOURCES "//nvpair[@id='" REBOOT "-%s']",
-                        vm);
-    g_autoptr(xmlDoc) doc = NULL;
-    g_autofree char *since_s = NULL;
+    const char *note = kmr_ctl_vm_resource_note(cluster->config, vm, REBOOT);
+    gint64 since_s = g_ascii_strtoll(note, NULL, 10);
 
-    QUIETLY(kmr_ctl_cib_query(path, &doc));
-    since_s =
-        kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(doc), "nvpair/@value"));
-    if (!since_s) {
-        return false;
+    if (*note) {
+        QUIETLY(KMR_CTL_CLUSTER_CHANGE(cluster, kmr_ctl_vm_resource_set_note,
+                                       vm, REBOOT, NULL));
     }
-    QUIETLY(kmr_ctl_cib_delete(path));
-    return g_ascii_strtoll(since_s, NULL, 10) >
-           g_get_real_time() / G_USEC_PER_SEC - REBOOT_VALID_S;
+    return since_s > time(NULL) - REBOOT_VALID_S;
 }

@@ -13,21 +13,22 @@
 #include <libxml/tree.h>
 
 #include "kemarictl/util/error.h"
+#include "kemarictl/vm/cluster.h"
 
 /* Sets the `action` of the <domain> `root`. Returns false if it is unknown. */
 bool kmr_ctl_on_poweroff_set(xmlNode *root, const char *action);
 
-/* Returns true if the domain `xml` has the action "destroy". */
-bool kmr_ctl_on_poweroff_stays_off(const char *xml);
+/* Returns true if the <domain> `root` has the action "destroy". */
+bool kmr_ctl_on_poweroff_stays_off(const xmlNode *root);
 
 /*
  * Makes the VM's next power-off within an hour a reboot, whatever its action.
- * The request is in the CIB, so it outlasts its command and a failover. This
- * blocks, and follows error.h.
+ * The request is in the CIB, so it outlasts its command and a failover. 
  */
-kmr_err kmr_ctl_on_poweroff_request_reboot(const char *vm);
+kmr_err kmr_ctl_on_poweroff_request_reboot(xmlNode *config, const char *vm);
 
-/* Deletes any such request, and returns true if it was valid. This blocks. */
-bool kmr_ctl_on_poweroff_take_reboot(const char *vm);
+/* Deletes any such request from the live CIB. Returns true if it was valid. */
+bool kmr_ctl_on_poweroff_take_reboot(struct kmr_ctl_cluster *cluster,
+                                     const char *vm);
 
 #endif

@@ -1,96 +1,38 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Reads the state of Pacemaker's nodes and resources from crm_mon. */
+/* Reads the state of Pacemaker's nodes and resources from a snapshot. */
 #include "kemarictl/vm/pacemaker.h"
 
-#include <stdio.h>
 #include <string.h>
 
-#include <glib.h>
-
-#include "common/clock.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/cib_rule.h"
+#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/vm_resource.h"
 
-/* Without a cache, `kemarictl watch` would run crm_mon every second. */
-#define CACHE_S 30
-#define TIMEOUT_S 10
-
-static xmlDoc *doc; /* the output of crm_mon, or NULL if it has failed */
-static uint64_t cached_ms;
-static struct kmr_ctl_program_job *job;
-
-static bool is_cached(unsigned max_age_s)
+const xmlNode *kmr_ctl_pacemaker_node(const struct kmr_ctl_cluster *cluster,
+                                      const char *name)
 {
-    return cached_ms != 0 && kmr_now_ms() < cached_ms + max_age_s * 1000;
-}
-
-/* The excluded sections would be most of the output. */
-static void start(unsigned timeout_s)
-{
-    if (!job) {
-        job = kmr_ctl_program_start(
-            KMR_ARGV("crm_mon", "-1", "--inactive", "--output-as=xml",
-                     "--exclude=attributes,failcounts,fencing,operations"),
-            timeout_s * 1000);
-    }
-}
-
-void kmr_ctl_pacemaker_prefetch(void)
-{
-    if (!is_cached(CACHE_S)) {
-        start(TIMEOUT_S);
-    }
-}
-
-void kmr_ctl_pacemaker_refresh(unsigned max_age_s, unsigned timeout_s)
-{
-    g_autofree char *out = NULL;
-
-    if (is_cached(max_age_s)) {
-        return;
-    }
-    xmlFreeDoc(doc);
-    start(timeout_s);
-    out = kmr_ctl_program_finish(g_steal_pointer(&job));
-    doc = out ? kmr_xml_parse(out, strlen(out)) : NULL;
-    cached_ms = kmr_now_ms();
-}
-
-const xmlNode *kmr_ctl_pacemaker_section(const char *name)
-{
-    kmr_ctl_pacemaker_refresh(CACHE_S, TIMEOUT_S);
-    return kmr_xml_child(doc ? xmlDocGetRootElement(doc) : NULL, name);
-}
-
-bool kmr_ctl_pacemaker_fencing_is_disabled(void)
-{
-    return kmr_xml_find(kmr_ctl_pacemaker_section("summary"),
-                        "cluster_options[@stonith-enabled='false']") != NULL;
-}
-
-bool kmr_ctl_pacemaker_is_down_on(const char *node)
-{
-    g_autofree char *path =
-        g_strdup_printf("node[@name='%s'][@online='false' or @shutdown='true']",
-                        node);
-
-    return kmr_xml_find(kmr_ctl_pacemaker_section("nodes"), path) != NULL;
-}
-
-/* Searches recursively, because resources are nested in clones and groups. */
-static const xmlNode *find_resource(const xmlNode *parent, const char *name)
-{
-    for (const xmlNode *n = parent ? parent->children : NULL; n; n = n->next) {
-        const xmlNode *found =
-            kmr_xml_is(n, "resource") && kmr_xml_prop_is(n, "id", name)
-                ? n
-                : find_resource(n, name);
-
-        if (found) {
-            return found;
+    KMR_CTL_EACH_CHILD(node, kmr_xml_child(cluster->mon, "nodes")) {
+        if (kmr_xml_prop_is(node, "name", name)) {
+            return node;
         }
     }
     return NULL;
+}
+
+bool kmr_ctl_pacemaker_is_down(const struct kmr_ctl_cluster *cluster,
+                               const char *node)
+{
+    return kmr_xml_find(kmr_ctl_pacemaker_node(cluster, node),
+                        "self::*[@online='false' or @shutdown='true']");
+}
+
+bool kmr_ctl_pacemaker_lacks_fencing(const struct kmr_ctl_cluster *cluster)
+{
+    return kmr_xml_find(cluster->mon,
+                        "summary/cluster_options[@stonith-enabled='false']");
 }
 
 unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources)
@@ -113,50 +55,34 @@ unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources)
     return count;
 }
 
-static void add_vms(GStrvBuilder *ids, const xmlNode *parent)
-{
-    char id[256], agent[64];
-
-    for (const xmlNode *n = parent ? parent->children : NULL; n; n = n->next) {
-        if (!kmr_xml_is(n, "resource")) {
-            add_vms(ids, n);
-        } else if (kmr_xml_prop(n, "id", id, sizeof(id)) &&
-                   kmr_xml_prop(n, "resource_agent", agent, sizeof(agent)) &&
-                   g_str_has_suffix(agent, ":kemari:vm") &&
-                   !kmr_xml_prop_is(n, "orphaned", "true")) {
-            g_strv_builder_add(ids, id);
-        }
-    }
-}
-
-GStrv kmr_ctl_pacemaker_vms(void)
+GStrv kmr_ctl_pacemaker_list_vms(const struct kmr_ctl_cluster *cluster)
 {
     g_autoptr(GStrvBuilder) ids = g_strv_builder_new();
 
-    add_vms(ids, kmr_ctl_pacemaker_section("resources"));
+    KMR_XML_EACH(primitive, cluster->config, "resources//" KMR_CTL_CIB_VM) {
+        g_strv_builder_add(ids, kmr_ctl_cib_prop(primitive, "id"));
+    }
     return g_strv_builder_end(ids);
 }
 
-enum kmr_ctl_target kmr_ctl_pacemaker_target(const struct kmr_info_pair *pair)
+enum kmr_ctl_target kmr_ctl_pacemaker_target_of(
+    const struct kmr_ctl_cluster *cluster, const struct kmr_info_pair *pair)
 {
-    const char *name = pair->resource;
-    const xmlNode *resources = kmr_ctl_pacemaker_section("resources");
-    const xmlNode *resource, *clone;
+    const xmlNode *primitive =
+        kmr_ctl_cib_primitive(cluster->config,
+                              kmr_ctl_pair_status_resource(pair));
 
-    if (!resources) {
+    if (!kmr_xml_child(cluster->config, "resources")) {
         return KMR_CTL_TARGET_UNKNOWN;
     }
-    /* If kemarid does not know the resource ID, try the VM's name. */
-    resource = find_resource(resources, *name ? name : pair->name);
-    if (!resource) {
+    if (!primitive) {
         return KMR_CTL_TARGET_NONE;
     }
-    clone = kmr_xml_is(resource->parent, "clone") ? resource->parent : NULL;
-    if (kmr_xml_prop_is(resource, "target_role", "Stopped") ||
-        kmr_xml_prop_is(clone, "disabled", "true")) {
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
+
+    if (!resource.enabled) {
         return KMR_CTL_TARGET_STOPPED;
     }
-    return kmr_xml_prop_is(clone, "multi_state", "true")
-               ? KMR_CTL_TARGET_PROMOTABLE
-               : KMR_CTL_TARGET_NONPROMOTABLE;
+    return resource.clone[0] ? KMR_CTL_TARGET_PROMOTABLE
+                             : KMR_CTL_TARGET_NONPROMOTABLE;
 }

@@ -42,27 +42,22 @@ const char *kmr_ctl_pair_status_state(const struct kmr_info_pair *pair)
 }
 
 /* kemarid does not know that an adoption or a release has that domain. */
-static bool is_being_transferred(const struct kmr_info_pair *pair)
+const char *kmr_ctl_pair_status_explain(const xmlNode *config,
+                                        const struct kmr_info_pair *pair)
 {
-    const json_t *operation;
-
-    if (!*pair->unmanaged_on || *pair->primary.node) {
-        return false;
+    if (*pair->unmanaged_on && !*pair->primary.node &&
+        kmr_ctl_unfinished_of(config, pair->name).kind ==
+            KMR_CTL_UNFINISHED_TRANSFER) {
+        return "plain libvirt has the guest until `kemarictl adopt` or "
+               "`release` has finished";
     }
-    operation =
-        kmr_ctl_json_find(kmr_ctl_unfinished_cached(), "vm", pair->name);
-    return kmr_ctl_json_is(operation, "operation", "adopt") ||
-           kmr_ctl_json_is(operation, "operation", "release");
+    return kmr_ctl_pair_status_reason(pair);
 }
 
 const char *kmr_ctl_pair_status_reason(const struct kmr_info_pair *pair)
 {
     const char *reason = pair->reason;
 
-    if (is_being_transferred(pair)) {
-        return "plain libvirt has the guest until `kemarictl adopt` or "
-               "`release` has finished";
-    }
     if (!*reason && pair->stale) {
         return "kemarid does not report from one of this VM's nodes";
     }

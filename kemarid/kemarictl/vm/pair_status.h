@@ -16,6 +16,8 @@
 
 #include <stdbool.h>
 
+#include <libxml/tree.h>
+
 #include "common/info.h"
 
 /* These are the exit codes of Nagios-compatible monitoring plugins. */
@@ -46,6 +48,10 @@ bool kmr_ctl_pair_status_is_fresh(const struct kmr_info_pair *pair,
 /* These return the state to show, which is "unknown" if stale, and why. */
 const char *kmr_ctl_pair_status_state(const struct kmr_info_pair *pair);
 const char *kmr_ctl_pair_status_reason(const struct kmr_info_pair *pair);
+
+/* Returns that reason, unless `config` knows that the VM is being transferred. */
+const char *kmr_ctl_pair_status_explain(const xmlNode *config,
+                                        const struct kmr_info_pair *pair);
 
 /* Returns the QEMU that has `role`, which need not be `present`. */
 const struct kmr_info_instance *kmr_ctl_pair_status_qemu(

@@ -6,14 +6,12 @@
 
 #include <glib.h>
 
-#include "core/text.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/scratch.h"
 
 #define ATTRIBUTE "kemari-booted"
-#define NVPAIR KMR_CTL_CIB_RESOURCES "//nvpair[@id='" ATTRIBUTE "-%s']"
 #define DIGEST_LENGTH 16
 #define NAMES_MAX 8u
 
@@ -28,10 +26,10 @@ static GPtrArray *list_parts(const char *xml)
 {
     GPtrArray *parts = g_ptr_array_new_with_free_func(g_free);
     g_autoptr(xmlDoc) doc = kmr_xml_parse(xml, strlen(xml));
-    xmlNode *root = xmlDocGetRootElement(doc), *part;
+    xmlNode *root = xmlDocGetRootElement(doc);
 
     kmr_xml_drop_all(root, "//text()[not(normalize-space())] | //comment()");
-    for (int i = 1; (part = kmr_xml_findf(root, PARTS "[%d]", i)); i++) {
+    KMR_XML_EACH(part, root, PARTS) {
         xmlBuffer *buffer = xmlBufferCreate();
 
         xmlNodeDump(buffer, doc, part, 0, 0);
@@ -69,57 +67,42 @@ static void add_names(GString *words, const GPtrArray *parts, GPtrArray *others)
     }
 }
 
-/* Gets the attribute's value to g_free(), or NULL. */
-static kmr_err read_attribute(const char *vm, char **ret_value)
-{
-    g_autofree char *path = g_strdup_printf(NVPAIR, vm);
-    g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_cib_query(path, &doc);
 
-    *ret_value =
-        kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(doc), "nvpair/@value"));
-    return err;
-}
-
-kmr_err kmr_ctl_pending_edit_note(const char *vm, const char *old_xml,
-                                  const char *new_xml, bool *ret_pending)
+kmr_err kmr_ctl_pending_edit_note(xmlNode *config, const char *vm,
+                                  const char *old_xml, const char *new_xml,
+                                  bool *ret_pending)
 {
     g_autoptr(GPtrArray) old = list_parts(old_xml), new = list_parts(new_xml);
     g_autofree char *before = digest_of(old), *after = digest_of(new);
-    g_autofree char *noted = NULL;
-    g_autoptr(GString) value = NULL;
-
-    TRY(read_attribute(vm, &noted));
+    const char *noted = kmr_ctl_vm_resource_note(config, vm, ATTRIBUTE);
     /* After an edit was taken back, its names no longer apply. */
-    value = g_string_new(noted && !g_str_has_prefix(noted, before) ? noted
-                                                                   : before);
+    g_autoptr(GString) value = g_string_new(
+        *noted && !g_str_has_prefix(noted, before) ? noted : before);
+
     *ret_pending = !g_str_has_prefix(value->str, after);
     if (strcmp(before, after) == 0) {
         return 0;
     }
     add_names(value, new, old);
     add_names(value, old, new);
-    return kmr_ctl_vm_resource_set_meta(vm, ATTRIBUTE, value->str);
+    return kmr_ctl_vm_resource_set_note(config, vm, ATTRIBUTE, value->str);
 }
 
 char *kmr_ctl_pending_edit_find(const xmlNode *config, const char *vm)
 {
-    const xmlNode *nvpair =
-        kmr_text_is_name(vm) ? kmr_xml_findf(config, NVPAIR, vm) : NULL;
-    g_autofree char *noted = kmr_xml_text(kmr_xml_find(nvpair, "@value"));
+    const char *noted = kmr_ctl_vm_resource_note(config, vm, ATTRIBUTE);
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
-        noted ? kmr_ctl_definition_of_primitive(kmr_xml_find(nvpair, "../.."))
-              : NULL;
-    g_autoptr(GPtrArray) parts = NULL;
-    g_autofree char *digest = NULL;
-    g_auto(GStrv) words = NULL;
+        *noted ? kmr_ctl_definition_of_primitive(
+                     kmr_ctl_vm_resource_primitive(config, vm))
+               : NULL;
 
     if (!definition) {
         return NULL;
     }
-    parts = list_parts(definition->xml);
-    digest = digest_of(parts);
-    words = g_strsplit(noted, " ", -1);
+    g_autoptr(GPtrArray) parts = list_parts(definition->xml);
+    g_autofree char *digest = digest_of(parts);
+    g_auto(GStrv) words = g_strsplit(noted, " ", -1);
+
     if (strcmp(words[0], digest) == 0) {
         return NULL;
     }
@@ -127,12 +110,10 @@ char *kmr_ctl_pending_edit_find(const xmlNode *config, const char *vm)
                     : g_strdup("the order of the devices");
 }
 
-void kmr_ctl_pending_edit_clear(const char *vm)
+void kmr_ctl_pending_edit_clear(struct kmr_ctl_cluster *cluster, const char *vm)
 {
-    g_autofree char *path = g_strdup_printf(NVPAIR, vm);
-    g_autofree char *noted = NULL;
-
-    if (QUIETLY(read_attribute(vm, &noted)) == 0 && noted) {
-        QUIETLY(kmr_ctl_cib_delete(path));
+    if (*kmr_ctl_vm_resource_note(cluster->config, vm, ATTRIBUTE)) {
+        QUIETLY(KMR_CTL_CLUSTER_CHANGE(cluster, kmr_ctl_vm_resource_set_note,
+                                       vm, ATTRIBUTE, NULL));
     }
 }

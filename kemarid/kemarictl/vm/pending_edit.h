@@ -14,13 +14,15 @@
 #include <libxml/tree.h>
 
 #include "kemarictl/util/error.h"
+#include "kemarictl/vm/cluster.h"
 
 /*
  * Notes that `new_xml` is about to replace `old_xml` under a running guest.
- * Gets whether the guest will differ from it. It blocks, and follows error.h.
+ * Gets whether the guest will differ from it. 
  */
-kmr_err kmr_ctl_pending_edit_note(const char *vm, const char *old_xml,
-                                  const char *new_xml, bool *ret_pending);
+kmr_err kmr_ctl_pending_edit_note(xmlNode *config, const char *vm,
+                                  const char *old_xml, const char *new_xml,
+                                  bool *ret_pending);
 
 /*
  * Returns the elements that wait for a boot, such as "memory, vcpu", to
@@ -28,7 +30,8 @@ kmr_err kmr_ctl_pending_edit_note(const char *vm, const char *old_xml,
  */
 char *kmr_ctl_pending_edit_find(const xmlNode *config, const char *vm);
 
-/* Forgets the edits, because the guest boots. It blocks. */
-void kmr_ctl_pending_edit_clear(const char *vm);
+/* Forgets the edits in the live CIB, because the guest boots. */
+void kmr_ctl_pending_edit_clear(struct kmr_ctl_cluster *cluster,
+                                const char *vm);
 
 #endif

@@ -4,41 +4,41 @@
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/vm/constraints.h"
+#include "kemarictl/util/scratch.h"
 
-kmr_err kmr_ctl_placeholder_start(struct kmr_ctl_cib *cib, const char *vm,
+kmr_err kmr_ctl_placeholder_start(struct kmr_ctl_cluster *cluster,
+                                  xmlNode *config, const char *vm,
                                   const char *node, bool running)
 {
-    g_autofree char *id = g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm);
-    g_autofree char *pin = g_strconcat(id, "-pin", NULL);
+    const char *id = kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID, vm);
     xmlNode *dummy = kmr_ctl_cib_put(
-        kmr_xml_child(cib->config, "resources"),
+        kmr_xml_child(config, "resources"),
         "<primitive id='%s' class='ocf' provider='pacemaker' type='Dummy'/>",
         id);
-    int err;
 
     kmr_ctl_cib_set_meta(dummy, "target-role", running ? "Started" : "Stopped");
-    kmr_ctl_constraints_pin(cib->config, pin, id, node);
-    kmr_ctl_constraints_opt_in(cib->config, id, node);
-    err = kmr_ctl_cib_commit(cib);
-    return err || !running
-               ? err
-               : kmr_ctl_cib_wait("start", id,
-                                  "status/node_state[@crmd='online']//"
-                                  "lrm_resource[@id='%s']/*[@operation='start']"
-                                  "[@op-status=0][@rc-code=0]",
-                                  id);
+    kmr_ctl_constraints_pin(config, kmr_ctl_text("%s-pin", id), id, node);
+    kmr_ctl_constraints_opt_in(config, id, node);
+    TRY(kmr_ctl_cluster_commit(cluster, config));
+    if (!running) {
+        return 0;
+    }
+    return kmr_ctl_cluster_await(
+        cluster, "start", id,
+        kmr_ctl_text("status/node_state[@crmd='online']//"
+                     "lrm_resource[@id='%s']/*[@operation='start']"
+                     "[@op-status=0][@rc-code=0]",
+                     id));
 }
 
 void kmr_ctl_placeholder_end(xmlNode *config, const char *vm, const char *heir)
 {
-    g_autofree char *id = g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm);
-    g_autofree char *path = g_strdup_printf("*/*[(@id|@rsc)='%s']", id);
-    g_autofree char *node =
-        kmr_xml_text(kmr_xml_findf(config, KMR_CTL_PLACEHOLDER_NODE, vm));
+    const char *id = kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID, vm);
+    const char *node = kmr_ctl_xml_str(config, KMR_CTL_PLACEHOLDER_NODE, vm);
 
-    if (node) {
+    if (*node) {
         kmr_ctl_constraints_move(config, id, heir);
         kmr_ctl_constraints_opt_in(config, heir, node);
-        kmr_xml_drop_all(config, path);
+        kmr_xml_drop_all(config, kmr_ctl_text("*/*[(@id|@rsc)='%s']", id));
     }
 }

@@ -11,6 +11,7 @@
 
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/cluster.h"
 
 /* These formats take the VM's name. The second yields an XPath. */
 #define KMR_CTL_PLACEHOLDER_ID "kemari-placeholder-%s"
@@ -18,10 +19,11 @@
     "//expression[@id='" KMR_CTL_PLACEHOLDER_ID "-pin-node']/@value"
 
 /*
- * Adds the placeholder on `node`, and commits `cib`. If the guest is `running`,
- * this waits for the placeholder's start. It follows error.h.
+ * Adds the placeholder on `node`, and commits `config`. If the guest is `running`,
+ * this waits for the placeholder's start. 
  */
-kmr_err kmr_ctl_placeholder_start(struct kmr_ctl_cib *cib, const char *vm,
+kmr_err kmr_ctl_placeholder_start(struct kmr_ctl_cluster *cluster,
+                                  xmlNode *config, const char *vm,
                                   const char *node, bool running);
 
 /* Gives its constraints to the resource `heir`, and deletes it in `config`. */

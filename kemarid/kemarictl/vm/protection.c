@@ -16,10 +16,12 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
+#include "common/clock.h"
 
 #define SUSPEND_TIMEOUT_MS 30000u
 #define NO_STANDBY_MS 90000u
-#define PACEMAKER_TIMEOUT_S 10
+#define RECHECK_MS 30000u
+
 
 /* ---- Checks ---- */
 
@@ -30,7 +32,8 @@ static kmr_err advise_resource(const struct kmr_ctl_vm *vm)
     const char *name = vm->name, *origin = "";
     const char *disks = vm->pair->reserved ? " disks=reserved" : "";
 
-    if (QUIETLY(kmr_ctl_definition_load(name, &definition)) == 0) {
+    if (QUIETLY(kmr_ctl_definition_load(vm->cluster.config, name,
+                                        &definition)) == 0) {
         return kmr_ctl_fail(-ENOENT,
                             "%s has no resource; run: kemarictl start %s", name,
                             name);
@@ -54,12 +57,17 @@ static kmr_err advise_resource(const struct kmr_ctl_vm *vm)
         name, name, name, disks, origin);
 }
 
-kmr_err kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm)
+kmr_err kmr_ctl_protection_check_resource(struct kmr_ctl_vm *vm)
 {
     const char *name = vm->name;
     const struct kmr_info_pair unknown = { .name = name, .resource = "" };
 
-    switch (kmr_ctl_pacemaker_target(vm->pair->present ? vm->pair : &unknown)) {
+    if (!vm->cluster.config) {
+        QUIETLY(kmr_ctl_cluster_load(&vm->cluster, KMR_CTL_CLUSTER_CIB));
+    }
+    switch (kmr_ctl_pacemaker_target_of(&vm->cluster, vm->pair->present
+                                                          ? vm->pair
+                                                          : &unknown)) {
     case KMR_CTL_TARGET_NONE:
         return advise_resource(vm);
     case KMR_CTL_TARGET_STOPPED:
@@ -132,14 +140,16 @@ static void print_progress(struct kmr_ctl_wait *wait,
                            const struct kmr_ctl_vm *vm)
 {
     const char *state = kmr_ctl_pair_status_state(vm->pair);
-    const char *reason = kmr_ctl_pair_status_reason(vm->pair);
+    const char *reason =
+        kmr_ctl_pair_status_explain(vm->cluster.config, vm->pair);
     const char *fault = vm->pair->network.reason;
     long long percent = vm->pair->progress;
 
     if (!vm->pair->present) {
-        struct kmr_ctl_vm_resource resource = { 0 };
+        struct kmr_ctl_vm_resource resource =
+            kmr_ctl_vm_resource_of(&vm->cluster, vm->name);
 
-        QUIETLY(kmr_ctl_vm_resource_get(vm->name, &resource));
+
         kmr_ctl_wait_progress(wait, "  stopped: %s",
                               resource.failure[0]
                                   ? resource.failure
@@ -168,24 +178,28 @@ static void print_progress(struct kmr_ctl_wait *wait,
 
 kmr_err kmr_ctl_protection_wait(struct kmr_ctl_vm *vm)
 {
-    struct kmr_ctl_wait wait = { 0 };
-    int err = 0;
+    struct kmr_ctl_wait wait = {};
+    uint64_t recheck_ms = 0;
 
-    /* The caller may just have enabled the resource. */
-    kmr_ctl_pacemaker_refresh(0, PACEMAKER_TIMEOUT_S);
-    while (kmr_ctl_wait_next(&wait) && !(err = kmr_ctl_vm_refresh(vm)) &&
-           !is_settled(vm)) {
+    while (kmr_ctl_wait_next(&wait)) {
+        TRY(kmr_ctl_vm_refresh(vm));
+        if (is_settled(vm)) {
+            break;
+        }
+        /* A copy can take hours, in which the resource may be disabled. */
         if (!vm->is_protected &&
-            (err = kmr_ctl_protection_check_resource(vm))) {
-            return err;
+            (kmr_now_ms() >= recheck_ms || !vm->pair->present)) {
+            QUIETLY(
+                kmr_ctl_cluster_load(&vm->cluster, KMR_CTL_CLUSTER_PACEMAKER));
+            TRY(kmr_ctl_protection_check_resource(vm));
+            recheck_ms = kmr_now_ms() + RECHECK_MS;
         }
         print_progress(&wait, vm);
     }
-    if (!err && !(err = check_usable(vm))) {
-        printf("%s is protected: it runs on %s, its standby is on %s\n",
-               vm->name, vm->primary, vm->standby);
-    }
-    return err;
+    TRY(check_usable(vm));
+    printf("%s is protected: it runs on %s, its standby is on %s\n", vm->name,
+           vm->primary, vm->standby);
+    return 0;
 }
 
 kmr_err kmr_ctl_protection_wait_replaced(struct kmr_ctl_vm *vm,

@@ -21,7 +21,7 @@ kmr_err kmr_ctl_protection_suspend(struct kmr_ctl_vm *vm, unsigned seconds);
 kmr_err kmr_ctl_protection_resume(struct kmr_ctl_vm *vm);
 
 /* Fails if the resource is missing, disabled or (-ENOTSUP) not promotable. */
-kmr_err kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm);
+kmr_err kmr_ctl_protection_check_resource(struct kmr_ctl_vm *vm);
 
 /*
  * Fails if `node` is known to exceed its memory limit. It would admit no

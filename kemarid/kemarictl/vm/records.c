@@ -333,12 +333,10 @@ static void clear_status(const char *vm, const char *id)
 {
     g_autofree char *history =
         g_strdup_printf("status//lrm_resource[@id='%s']", id ? id : "");
-    g_autoptr(GString) path = g_string_new("/cib/status//nvpair[@value=''][");
+    g_autoptr(GString) path = g_string_new("*//nvpair[@value=''][");
 
     if (id && QUIETLY(kmr_ctl_cib_test(history)) > 0) {
-        QUIETLY(kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh",
-                                             "--resource", id),
-                                    NULL, SETTLE_TIMEOUT_MS, NULL));
+        QUIETLY(kmr_ctl_cluster_reprobe(id, NULL));
     }
     if (id) {
         g_string_append_printf(path,
@@ -348,7 +346,7 @@ static void clear_status(const char *vm, const char *id)
                                id, id, id);
     }
     g_string_append_printf(path, "starts-with(@name, 'kemari-%s-')]", vm);
-    QUIETLY(kmr_ctl_cib_delete(path->str));
+    QUIETLY(kmr_ctl_cluster_drop_status(path->str));
 }
 
 /*

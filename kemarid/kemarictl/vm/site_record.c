@@ -19,7 +19,8 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cib_rule.h"
 
 #define ATTRIBUTE "kemari-site"
 /* This also finds the meta attribute that release 0.1.0 has stored. */
@@ -28,7 +29,7 @@
 #define FORMAT "{s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:s}"
 #define FORMAT_VERSION 1
 #define PEER_TIMEOUT_MS 5000u
-#define CACHE_US (30 * G_USEC_PER_SEC)
+
 
 static const char *const roles[] = {
     [KMR_CTL_SITE_SECONDARY] = "secondary",
@@ -97,42 +98,32 @@ static json_t *pack(const struct kmr_ctl_site *site,
 
 /* ---- Reading the CIB ---- */
 
-/* Gets the resources and templates that have a record. */
-static kmr_err query(xmlDoc **ret_doc)
-{
-    return kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
-                             "/*[.//nvpair/@name='" ATTRIBUTE "']",
-                             ret_doc);
-}
 
-static const xmlNode *find_pair(const xmlDoc *doc, const char *vm)
+static xmlNode *find_pair(const xmlNode *config, const char *vm)
 {
-    g_autofree char *path = g_strdup_printf("//" PAIR, vm);
-
-    return kmr_xml_find(xmlDocGetRootElement(doc), path);
+    return kmr_xml_findf(config, KMR_CTL_CIB_RESOURCES "//" PAIR, vm);
 }
 
 /* The template always has the pair, and so no other can have the pair's ID. */
 static bool parse_pair(const xmlNode *pair, struct kmr_ctl_site *site)
 {
-    g_autofree char *text = kmr_xml_text(kmr_xml_find(pair, "@value"));
-    g_autofree char *place = NULL;
-
-    if (!parse(text, site) || !kmr_text_is_name(site->vm)) {
+    if (!parse(kmr_ctl_cib_prop(pair, "value"), site) ||
+        !kmr_text_is_name(site->vm)) {
         return false;
     }
-    place = g_strdup_printf(
-        "parent::instance_attributes/parent::" KMR_CTL_CIB_SITES, site->vm);
-    site->unconfirmed = !kmr_xml_find(pair, place);
-    return find_pair(pair->doc, site->vm) == pair;
+    site->unconfirmed =
+        !kmr_xml_findf(pair,
+                       "parent::instance_attributes/parent::" KMR_CTL_CIB_SITES,
+                       site->vm);
+    return find_pair(pair, site->vm) == pair;
 }
 
 /* Explains why parse_pair() has failed. */
 static kmr_err refuse_pair(const xmlNode *pair, const char *vm)
 {
-    g_autofree char *text = kmr_xml_text(kmr_xml_find(pair, "@value"));
-    g_autofree char *what = g_strconcat("the site record of ", vm, NULL);
-    g_autofree char *refusal = format_refusal(what, text);
+    g_autofree char *refusal =
+        format_refusal(kmr_ctl_text("the site record of %s", vm),
+                       kmr_ctl_cib_prop(pair, "value"));
 
     if (refusal) {
         return kmr_ctl_fail(-EPROTONOSUPPORT, "%s", refusal);
@@ -144,63 +135,41 @@ static kmr_err refuse_pair(const xmlNode *pair, const char *vm)
                         vm);
 }
 
-kmr_err kmr_ctl_site_record_list(json_t **ret_records)
+json_t *kmr_ctl_site_record_list(const xmlNode *config)
 {
-    struct kmr_ctl_site site;
-    xmlNode *pair;
-    xmlDoc *doc;
+    json_t *records = config ? json_array() : NULL;
 
-    TRY(query(&doc));
-    *ret_records = json_array();
-    while ((pair = kmr_xml_find(xmlDocGetRootElement(doc),
-                                "//nvpair[@name='" ATTRIBUTE "']"))) {
+    KMR_XML_EACH(pair, config, "resources//nvpair[@name='" ATTRIBUTE "']") {
+        struct kmr_ctl_site site;
+
         if (parse_pair(pair, &site)) {
             json_t *record = pack(&site, site.role);
 
             json_object_set_new(record, "unconfirmed",
                                 json_boolean(site.unconfirmed));
-            json_array_append_new(*ret_records, record);
+            json_array_append_new(records, record);
         }
-        kmr_xml_drop(pair);
-    }
-    xmlFreeDoc(doc);
-    return 0;
-}
-
-json_t *kmr_ctl_site_record_cached(void)
-{
-    static json_t *records;
-    static int64_t expiry_us;
-
-    /* If crm_mon has timed out, so would this query. */
-    if (g_get_monotonic_time() >= expiry_us &&
-        kmr_ctl_pacemaker_section("resources")) {
-        expiry_us = g_get_monotonic_time() + CACHE_US;
-        g_clear_pointer(&records, json_decref);
-        QUIETLY(kmr_ctl_site_record_list(&records));
     }
     return records;
 }
 
-kmr_err kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site)
+kmr_err kmr_ctl_site_record_load(const xmlNode *config, const char *vm,
+                                 struct kmr_ctl_site *ret_site)
 {
+    const xmlNode *pair = find_pair(config, vm);
     struct kmr_ctl_site site;
-    const xmlNode *pair;
-    xmlDoc *doc;
-    int err = 0;
 
-    TRY(query(&doc));
-    if (!(pair = find_pair(doc, vm))) {
-        err = kmr_ctl_fail(-ENOENT,
-                           "%s has no second site; see: kemarictl site --help",
-                           vm);
-    } else if (!parse_pair(pair, &site)) {
-        err = refuse_pair(pair, vm);
-    } else {
-        *ret_site = site;
+    TRY(kmr_ctl_cib_require(config));
+    if (!pair) {
+        return kmr_ctl_fail(-ENOENT,
+                            "%s has no second site; see: kemarictl site --help",
+                            vm);
     }
-    xmlFreeDoc(doc);
-    return err;
+    if (!parse_pair(pair, &site)) {
+        return refuse_pair(pair, vm);
+    }
+    *ret_site = site;
+    return 0;
 }
 
 /* ---- Changes ---- */
@@ -221,47 +190,46 @@ static kmr_err require_confirmed(const struct kmr_ctl_site *site)
 kmr_err kmr_ctl_site_record_require_usable(const struct kmr_ctl_site *site)
 {
     g_auto(GStrv) names = NULL;
-    int err;
 
     TRY(require_confirmed(site));
     kmr_ctl_backup_store_watch(site->incoming);
     TRY(kmr_ctl_root_dir_check(site->incoming, NULL));
     names = kmr_ctl_root_dir_list(site->incoming);
-    for (char **name = names; *name && !err; name++) {
-        g_autofree char *store = g_build_filename(site->incoming, *name, NULL);
-
+    for (char **name = names; *name; name++) {
         if (g_ascii_string_to_signed(*name, 10, 1, G_MAXINT64, NULL, NULL)) {
-            err = kmr_ctl_root_dir_check(store, NULL);
+            TRY(kmr_ctl_root_dir_check(kmr_ctl_text("%s/%s", site->incoming,
+                                                    *name),
+                                       NULL));
         }
     }
-    return err;
+    return 0;
 }
 
-static char *template_xml(const char *vm, const char *text)
+static kmr_err put_record(xmlNode *config, const char *vm, const char *text)
 {
-    return g_markup_printf_escaped(
-        "<template id='kemari-sites-%s' class='ocf' provider='kemari' "
-        "type='vm' description='Maintained by kemarictl; do not refer to it'>"
-        "<instance_attributes id='kemari-record-%s'>"
-        "<nvpair id='" ATTRIBUTE "-%s' name='" ATTRIBUTE "' value='%s'/>"
-        "</instance_attributes></template>",
-        vm, vm, vm, text);
+    kmr_xml_drop_all(config, kmr_ctl_text("resources//" PAIR, vm));
+    kmr_ctl_cib_put(kmr_ctl_cib_put_record(config,
+                                           kmr_ctl_text("kemari-sites-%s", vm),
+                                           KMR_CTL_CIB_NOTICE),
+                    "<instance_attributes id='kemari-record-%s'>"
+                    "<nvpair id='" ATTRIBUTE "-%s' name='" ATTRIBUTE
+                    "' value='%s'/>"
+                    "</instance_attributes>",
+                    vm, vm, text);
+    return 0;
 }
 
-kmr_err kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
+kmr_err kmr_ctl_site_record_confirm(xmlNode *config,
+                                    const struct kmr_ctl_site *site,
                                     const char *incoming, const char *outgoing)
 {
     g_autofree char *in = kmr_ctl_backup_store_path(incoming, site->vm);
     g_autofree char *out = kmr_ctl_backup_store_path(outgoing, site->vm);
-    g_autofree char *why = NULL, *xml = NULL;
+    g_autofree char *why = NULL;
     g_autofree char *text =
         CATCH(&why, kmr_ctl_root_dir_read(in, KMR_CTL_SITE_FILE));
     json_auto_t *published = json_loads(text ? text : "", 0, NULL);
     json_auto_t *record = pack(site, site->role);
-    g_autofree char *pair = g_strdup_printf("resources//" PAIR, site->vm);
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    g_autoptr(xmlDoc) template = NULL;
-    int err;
 
     json_object_del(published, KMR_FORMAT_KEY);
     if (strcmp(in, site->incoming) != 0 || strcmp(out, site->outgoing) != 0 ||
@@ -274,40 +242,29 @@ kmr_err kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
             "resource meta %s " ATTRIBUTE "=",
             site->vm, why ? why : "it differs", in, site->vm);
     }
-    TRY(kmr_ctl_cib_read(&cib));
-    xml = template_xml(site->vm, text);
-    template = kmr_xml_parse(xml, strlen(xml));
-    kmr_xml_drop_all(cib.config, pair);
-    kmr_ctl_cib_put_copy(kmr_xml_child(cib.config, "resources"),
-                         xmlDocGetRootElement(template));
-    err = kmr_ctl_cib_commit(&cib);
-    if (!err) {
-        printf("%s: the record is confirmed; this site is %s\n", site->vm,
-               roles[site->role]);
-    }
-    return err;
+    return put_record(config, site->vm, text);
 }
 
-kmr_err kmr_ctl_site_record_save(struct kmr_ctl_site *site,
+kmr_err kmr_ctl_site_record_save(struct kmr_ctl_cluster *cluster,
+                                 struct kmr_ctl_site *site,
                                  enum kmr_ctl_site_role role)
 {
     json_auto_t *record = pack(site, role);
-    g_autofree char *text = NULL, *why = NULL, *xml = NULL;
-    int err;
 
-    json_object_set_new(record, KMR_FORMAT_KEY, json_integer(FORMAT_VERSION));
-    text = json_dumps(record, JSON_COMPACT);
-    xml = template_xml(site->vm, text);
     TRY(require_confirmed(site));
-    TRY(kmr_ctl_cib_merge(xml));
+    json_object_set_new(record, KMR_FORMAT_KEY, json_integer(FORMAT_VERSION));
+    g_autofree char *text = json_dumps(record, JSON_COMPACT);
+
+    TRY(KMR_CTL_CLUSTER_CHANGE(cluster, put_record, site->vm, text));
     site->role = role;
-    err = CATCH(&why, kmr_ctl_root_dir_write(site->incoming, KMR_CTL_SITE_FILE,
-                                             text));
-    return err ? kmr_ctl_fail(err,
-                              "%s; check the incoming directory, and "
-                              "repeat the command",
-                              why)
-               : 0;
+    int err = kmr_ctl_root_dir_write(site->incoming, KMR_CTL_SITE_FILE, text);
+
+    if (err) {
+        return kmr_ctl_fail(
+            err, "%s; check the incoming directory, and repeat the command",
+            kmr_ctl_last_error());
+    }
+    return 0;
 }
 
 /* ---- The peer ---- */
@@ -371,11 +328,15 @@ kmr_err kmr_ctl_site_record_peer(const struct kmr_ctl_site *site,
     return 0;
 }
 
-kmr_err kmr_ctl_site_record_check_boot(const char *vm)
+kmr_err kmr_ctl_site_record_check_boot(const struct kmr_ctl_cluster *cluster,
+                                       const char *vm)
 {
     struct kmr_ctl_site site = { 0 }, peer = { 0 };
     g_autofree char *error = NULL;
-    int err = CATCH(&error, kmr_ctl_site_record_load(vm, &site));
+    int err =
+        CATCH(&error,
+              kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_CONFIG)
+                  ?: kmr_ctl_site_record_load(cluster->config, vm, &site));
 
     /* In a cluster without booth, a boot must not depend on the CIB. */
     if (err == -ENOENT || (err && err != -EPROTONOSUPPORT &&

@@ -22,6 +22,7 @@
 #include <jansson.h>
 
 #include "kemarictl/util/error.h"
+#include "kemarictl/vm/cluster.h"
 
 #define KMR_CTL_SITE_FILE "site.json" /* the published record */
 
@@ -50,14 +51,12 @@ const char *kmr_ctl_site_record_role(const struct kmr_ctl_site *site);
 /* Returns true if the role lets the VM run. */
 bool kmr_ctl_site_record_is_primary(const struct kmr_ctl_site *site);
 
-/* Gets all records as a new array (docs/interfaces.md). */
-kmr_err kmr_ctl_site_record_list(json_t **ret_records);
-
-/* Returns that array, or NULL, from a cache that lasts 30 s and owns it. */
-json_t *kmr_ctl_site_record_cached(void);
+/* Returns all records as a new array (docs/interfaces.md), or NULL for NULL. */
+json_t *kmr_ctl_site_record_list(const xmlNode *config);
 
 /* Gets the record of `vm`. Returns -ENOENT only if there certainly is none. */
-kmr_err kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site);
+kmr_err kmr_ctl_site_record_load(const xmlNode *config, const char *vm,
+                                 struct kmr_ctl_site *ret_site);
 
 /*
  * Fails if the record is unconfirmed, or if a missing or refused directory
@@ -70,11 +69,13 @@ kmr_err kmr_ctl_site_record_require_usable(const struct kmr_ctl_site *site);
  * Confirms the record, if it has the directories that root has named, and
  * equals the published one. This does not need the peer. Hold the VM's lock.
  */
-kmr_err kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
+kmr_err kmr_ctl_site_record_confirm(xmlNode *config,
+                                    const struct kmr_ctl_site *site,
                                     const char *incoming, const char *outgoing);
 
 /* Stores the record with `role`, and publishes it. Hold the VM's lock. */
-kmr_err kmr_ctl_site_record_save(struct kmr_ctl_site *site,
+kmr_err kmr_ctl_site_record_save(struct kmr_ctl_cluster *cluster,
+                                 struct kmr_ctl_site *site,
                                  enum kmr_ctl_site_role role);
 
 /* Gets the peer's record. This fails after 5 s if the file server hangs. */
@@ -82,12 +83,15 @@ kmr_err kmr_ctl_site_record_peer(const struct kmr_ctl_site *site,
                                  struct kmr_ctl_site *ret_peer);
 
 /* Fails if another site may have newer data of `vm`, whatever the ticket is. */
-kmr_err kmr_ctl_site_record_check_boot(const char *vm);
+kmr_err kmr_ctl_site_record_check_boot(const struct kmr_ctl_cluster *cluster,
+                                       const char *vm);
 
 /* Returns the store (backup_store.h) of a generation's copies, to g_free(). */
 char *kmr_ctl_site_record_store(const char *path, json_int_t generation);
 
 /* Returns the newest generation before `limit` with a copy in `path`, or 0. */
 json_int_t kmr_ctl_site_record_newest(const char *path, json_int_t limit);
+
+#include "kemarictl/vm/former.h"
 
 #endif

@@ -20,13 +20,14 @@
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/unfinished.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cib_rule.h"
 
 #define FILE_NAME "%s.transfer"
 #define FILE_PATH KMR_SAVED_STATE_DIR "/" FILE_NAME
 #define FORMAT_VERSION 2
 #define AUTOSTART "kemari-autostart" /* a meta attribute */
 #define PIN_ID "kemari-transfer-%s"
-#define PIN_XPATH "/cib/configuration/constraints/*[@id='" PIN_ID "']"
 
 #define FLAGS(X)      \
     X(virtual_domain) \
@@ -143,10 +144,11 @@ void kmr_ctl_transfer_clear(struct kmr_ctl_transfer *transfer)
     *transfer = (struct kmr_ctl_transfer){ .vm = transfer->vm };
 }
 
-kmr_err kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer)
+kmr_err kmr_ctl_transfer_end(struct kmr_ctl_cluster *cluster,
+                             struct kmr_ctl_transfer *transfer)
 {
     g_autofree char *path = g_strdup_printf(FILE_PATH, transfer->vm);
-    g_autofree char *pin = g_strdup_printf(PIN_XPATH, transfer->vm);
+
     int err = kmr_saved_state_delete(transfer->vm);
 
     if (!err && unlink(path) != 0 && errno != ENOENT) {
@@ -158,79 +160,61 @@ kmr_err kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer)
             transfer->vm, strerror(-err));
     }
     kmr_ctl_transfer_clear(transfer);
-    return kmr_ctl_cib_delete(pin);
+    return KMR_CTL_CLUSTER_CHANGE(cluster, kmr_ctl_cib_remove,
+                                  kmr_ctl_text(PIN_ID, transfer->vm));
 }
 
-kmr_err kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer,
+kmr_err kmr_ctl_transfer_pin(struct kmr_ctl_cluster *cluster,
+                             struct kmr_ctl_transfer *transfer,
                              const char *node, enum kmr_ctl_transfer_step step)
 {
     const char *vm = transfer->vm;
-    struct kmr_ctl_vm_resource resource;
-    int err = kmr_ctl_vm_resource_get(vm, &resource);
-    g_autofree char *id = g_strdup_printf(PIN_ID, vm);
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    xmlNode *config;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_PACEMAKER));
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_of(cluster, vm);
+
     if (!resource.managed) {
         return kmr_ctl_fail(
             -EBUSY, "Pacemaker does not manage %s now; `pcs status` shows why",
-            resource.id);
+            resource.id[0] ? resource.id : vm);
     }
-    TRY(kmr_ctl_cib_read(&cib));
-    kmr_ctl_constraints_pin(cib.config, id,
+    TRY(kmr_ctl_cluster_edit(cluster, &config));
+    kmr_ctl_constraints_pin(config, kmr_ctl_text(PIN_ID, vm),
                             resource.clone[0] ? resource.clone : resource.id,
                             node);
-    if (!(err = kmr_ctl_cib_commit(&cib))) {
-        transfer->step = step;
-    }
-    return err;
+    TRY(kmr_ctl_cluster_commit(cluster, config));
+    transfer->step = step;
+    return 0;
 }
 
-kmr_err kmr_ctl_transfer_autostart_keep(const struct kmr_ctl_transfer *transfer)
+kmr_err kmr_ctl_transfer_autostart_keep(xmlNode *config,
+                                        const struct kmr_ctl_transfer *transfer)
 {
-    return transfer->autostart
-               ? kmr_ctl_vm_resource_set_meta(transfer->vm, AUTOSTART, "true")
-               : 0;
+    return kmr_ctl_vm_resource_set_note(config, transfer->vm, AUTOSTART,
+                                        transfer->autostart ? "true" : NULL);
 }
 
-kmr_err kmr_ctl_transfer_autostart_get(struct kmr_ctl_transfer *transfer,
-                                       const char *id)
+bool kmr_ctl_transfer_had_autostart(const xmlNode *config, const char *id)
 {
-    g_autofree char *condition = g_strdup_printf(
-        "configuration/resources//primitive[@id='%s']/meta_attributes/"
-        "nvpair[@name='" AUTOSTART "'][" KMR_CTL_CIB_TRUE "]",
-        id);
-    int found = kmr_ctl_cib_test(condition);
-
-    transfer->autostart = found > 0;
-    return MIN(found, 0);
+    return kmr_ctl_cib_is_true(
+        kmr_ctl_cib_meta(kmr_ctl_cib_primitive(config, id), AUTOSTART));
 }
 
-/* Gets the node to which the VM is pinned, or "". */
-static kmr_err find_pin(const char *vm, char ret_node[KMR_NODE_MAX])
+/* Returns the node to which the VM is pinned, or "". */
+static const char *pinned_to(const xmlNode *config, const char *vm)
 {
-    g_autofree char *pin = g_strdup_printf(PIN_XPATH, vm);
-    xmlDoc *doc;
-    int err = kmr_ctl_cib_query(pin, &doc);
-
-    if (!err) {
-        kmr_xml_prop(kmr_xml_find(xmlDocGetRootElement(doc),
-                                  "*/rule/expression"),
-                     "value", ret_node, KMR_NODE_MAX);
-        xmlFreeDoc(doc);
-    }
-    return err;
+    return kmr_ctl_xml_str(config,
+                           "constraints/*[@id='" PIN_ID
+                           "']/rule/expression/@value",
+                           vm);
 }
 
 /* `kemarictl cancel` runs on any node, and so cannot delete the file. */
-static bool is_canceled(const char *vm)
+static bool is_canceled(const xmlNode *config, const char *vm)
 {
-    struct kmr_ctl_unfinished found;
-
-    return QUIETLY(kmr_ctl_unfinished_get(vm, &found)) == 0 &&
-           found.kind != KMR_CTL_UNFINISHED_TRANSFER;
+    return kmr_ctl_unfinished_of(config, vm).kind !=
+           KMR_CTL_UNFINISHED_TRANSFER;
 }
 
 /*
@@ -238,52 +222,48 @@ static bool is_canceled(const char *vm)
  * is enabled. Otherwise the VM has moved on since the command was killed.
  * Continuing would then stop its guest, and boot this node's old disks.
  */
-static kmr_err forget_if_obsolete(struct kmr_ctl_transfer *transfer)
+static kmr_err forget_if_obsolete(const struct kmr_ctl_cluster *cluster,
+                                  struct kmr_ctl_transfer *transfer)
 {
-    struct kmr_ctl_vm_resource resource = { 0 };
     struct kmr_ctl_local_domain domain;
-    g_autofree char *error = NULL;
-    int err = CATCH(&error, kmr_ctl_vm_resource_get(transfer->vm, &resource));
 
-    if (err && err != -ENOENT) {
-        return kmr_ctl_fail(err, "%s", error);
-    }
-    err = kmr_ctl_local_domain_get(transfer->vm, &domain);
-    if (!err && (resource.enabled || is_canceled(transfer->vm) ||
-                 (!domain.persistent && domain.state == KMR_CTL_RUN_OFF))) {
+    TRY(kmr_ctl_local_domain_get(transfer->vm, &domain));
+    if (kmr_ctl_vm_resource_of(cluster, transfer->vm).enabled ||
+        is_canceled(cluster->config, transfer->vm) ||
+        (!domain.persistent && domain.state == KMR_CTL_RUN_OFF)) {
         kmr_ctl_transfer_clear(transfer);
     }
-    return err;
+    return 0;
 }
 
 bool kmr_ctl_transfer_is_active(const char *vm)
 {
-    g_autofree char *path = g_strdup_printf(FILE_PATH, vm), *error = NULL;
-    struct kmr_ctl_vm_resource resource = { 0 };
-    char pinned[KMR_NODE_MAX];
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
 
-    if (access(path, F_OK) != 0 || is_canceled(vm)) {
+    /* Without the file, the answer does not depend on Pacemaker. */
+    if (access(kmr_ctl_text(FILE_PATH, vm), F_OK) != 0) {
         return false;
     }
-    return CATCH(&error, find_pin(vm, pinned)) != 0 || pinned[0] ||
-           CATCH(&error, kmr_ctl_vm_resource_get(vm, &resource)) != 0 ||
-           !resource.enabled;
+    if (QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG)) != 0) {
+        return true;
+    }
+    return !is_canceled(cluster.config, vm) &&
+           (*pinned_to(cluster.config, vm) ||
+            !kmr_ctl_vm_resource_of(&cluster, vm).enabled);
 }
 
-kmr_err kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer,
+kmr_err kmr_ctl_transfer_open(const struct kmr_ctl_cluster *cluster,
+                              struct kmr_ctl_transfer *transfer,
                               const char *node)
 {
     const char *vm = transfer->vm;
-    char pinned[KMR_NODE_MAX];
-    int err = find_pin(vm, pinned);
+    const char *pinned = pinned_to(cluster->config, vm);
 
-    if (!err && pinned[0] && strcmp(pinned, node) != 0) {
+    TRY(kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_CONFIG));
+    if (pinned[0] && strcmp(pinned, node) != 0) {
         return kmr_ctl_fail(-EBUSY,
                             "%s is pinned to %s; see: kemarictl status %s", vm,
                             pinned, vm);
-    }
-    if (err) {
-        return err;
     }
     TRY(load(transfer));
     if (kmr_ctl_transfer_is_pinned(transfer) && !pinned[0]) {
@@ -295,6 +275,7 @@ kmr_err kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer,
             "-f " KMR_SAVED_STATE_DIR "/%s.{save,transfer}",
             vm, vm, vm);
     }
-    return transfer->libvirt_xml && !pinned[0] ? forget_if_obsolete(transfer)
-                                               : 0;
+    return transfer->libvirt_xml && !pinned[0]
+               ? forget_if_obsolete(cluster, transfer)
+               : 0;
 }

@@ -19,6 +19,7 @@
 #include <jansson.h>
 
 #include "kemarictl/util/error.h"
+#include "kemarictl/vm/cluster.h"
 
 /*
  * The step that a transfer has reached. An adoption takes the first three. The
@@ -62,7 +63,8 @@ bool kmr_ctl_transfer_goes_back(const struct kmr_ctl_transfer *transfer);
  * Reads the unfinished transfer of `transfer->vm` on this `node`, if any. Fails
  * if another node has one, or if the administrator has deleted the pin.
  */
-kmr_err kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer,
+kmr_err kmr_ctl_transfer_open(const struct kmr_ctl_cluster *cluster,
+                              struct kmr_ctl_transfer *transfer,
                               const char *node);
 
 /* Writes the transfer to disk. */
@@ -76,19 +78,20 @@ kmr_err kmr_ctl_transfer_enter(struct kmr_ctl_transfer *transfer,
 void kmr_ctl_transfer_clear(struct kmr_ctl_transfer *transfer);
 
 /* Deletes the saved state, the file and the pin, and clears `transfer`. */
-kmr_err kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer);
+kmr_err kmr_ctl_transfer_end(struct kmr_ctl_cluster *cluster,
+                             struct kmr_ctl_transfer *transfer);
 
 /* Pins the VM's resource to `node`, and then sets `step` without storing it. */
-kmr_err kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer,
+kmr_err kmr_ctl_transfer_pin(struct kmr_ctl_cluster *cluster,
+                             struct kmr_ctl_transfer *transfer,
                              const char *node, enum kmr_ctl_transfer_step step);
 
 /* Notes `autostart` in the VM's new resource, for a later release. */
 kmr_err kmr_ctl_transfer_autostart_keep(
-    const struct kmr_ctl_transfer *transfer);
+    xmlNode *config, const struct kmr_ctl_transfer *transfer);
 
-/* Sets `autostart` from that note in the primitive `id`. */
-kmr_err kmr_ctl_transfer_autostart_get(struct kmr_ctl_transfer *transfer,
-                                       const char *id);
+/* Returns that note of the primitive `id`. */
+bool kmr_ctl_transfer_had_autostart(const xmlNode *config, const char *id);
 
 /* Returns true if this node has a transfer, unless that is surely obsolete. */
 bool kmr_ctl_transfer_is_active(const char *vm);

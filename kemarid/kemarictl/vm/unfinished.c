@@ -12,53 +12,45 @@
 
 #include <stdio.h>
 
-#include "common/clock.h"
 #include "common/format.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/lock.h"
-#include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cib_rule.h"
+#include "kemarictl/vm/cluster.h"
 
 #define RECORD_ID "kemari-operation-"
 #define PIN_ID "kemari-transfer-"
+#define ID_BEGINS "[starts-with(@id, '%s')]"
+#define PINS "constraints/rsc_location" ID_BEGINS
 #define FORMAT_VERSION 1
 #define RECORD_LINES 5
-#define CACHE_MS 5000u
-#define SET(member, ...) g_snprintf(member, sizeof(member), __VA_ARGS__)
 
-static const char query[] = KMR_CTL_CIB_RESOURCES
-    "/template[starts-with(@id, '" RECORD_ID "')] | " KMR_CTL_CIB_RESOURCES
-    "//" KMR_CTL_CIB_VM "[*/nvpair/@name='restoring'] | "
-    "/cib/configuration/constraints/*[starts-with(@id, '" PIN_ID "') or "
-    "starts-with(@id, '" KMR_CTL_UNFINISHED_PROTECT_PIN "')]";
+#define SET(member, ...) g_snprintf(member, sizeof(member), __VA_ARGS__)
 
 /* ---- The record ---- */
 
-kmr_err kmr_ctl_unfinished_record(const struct kmr_ctl_unfinished *unfinished)
+kmr_err kmr_ctl_unfinished_record(xmlNode *config,
+                                  const struct kmr_ctl_unfinished *unfinished)
 {
-    g_autofree char *lines =
-        g_strdup_printf("%u %d\n%s\n%s\n%s\n%s", unfinished->kind,
-                        FORMAT_VERSION, unfinished->command, unfinished->node,
-                        unfinished->undo, unfinished->finish);
+    const char *lines =
+        kmr_ctl_text("%u %d\n%s\n%s\n%s\n%s", unfinished->kind, FORMAT_VERSION,
+                     unfinished->command, unfinished->node, unfinished->undo,
+                     unfinished->finish);
     g_autofree char *encoded = g_uri_escape_string(lines, " /=:", FALSE);
-    g_autofree char *xml = g_strdup_printf("<template id='" RECORD_ID
-                                           "%s' class='ocf' provider='kemari' "
-                                           "type='vm' description='%s'/>",
-                                           unfinished->vm, encoded);
 
-    return kmr_ctl_cib_merge(xml);
+    kmr_ctl_cib_put_record(config, kmr_ctl_text(RECORD_ID "%s", unfinished->vm),
+                           encoded);
+    return 0;
 }
 
-kmr_err kmr_ctl_unfinished_forget(const char *vm)
+kmr_err kmr_ctl_unfinished_forget(xmlNode *config, const char *vm)
 {
-    g_autofree char *path = g_strdup_printf(KMR_CTL_CIB_RESOURCES
-                                            "/template[@id='" RECORD_ID "%s']",
-                                            vm);
-
-    return kmr_ctl_cib_delete(path);
+    return kmr_ctl_cib_remove(config, kmr_ctl_text(RECORD_ID "%s", vm));
 }
 
 /* Returns why the record is unusable, as a text to g_free(), or NULL. */
@@ -83,16 +75,14 @@ static char *check_record(const char *vm, GStrv lines)
 static void add_record(GHashTable *all, const char *vm, const xmlNode *template)
 {
     struct kmr_ctl_unfinished *entry = g_new0(struct kmr_ctl_unfinished, 1);
-    char encoded[3 * sizeof(*entry)];
-    g_autofree char *text = NULL, *error = NULL;
-    g_auto(GStrv) lines = NULL;
+    g_autofree char *text =
+        g_uri_unescape_string(kmr_ctl_cib_prop(template, "description"), NULL);
+    g_auto(GStrv) lines = g_strsplit(text ? text : "", "\n", RECORD_LINES);
+    g_autofree char *error = check_record(vm, lines);
 
-    kmr_xml_prop(template, "description", encoded, sizeof(encoded));
-    text = g_uri_unescape_string(encoded, NULL);
-    lines = g_strsplit(text ? text : "", "\n", RECORD_LINES);
     SET(entry->vm, "%s", vm);
     g_hash_table_replace(all, entry->vm, entry);
-    if ((error = check_record(vm, lines))) {
+    if (error) {
         entry->kind = KMR_CTL_UNFINISHED_UNKNOWN;
         SET(entry->command, "operation");
         SET(entry->unreadable, "%s", error);
@@ -167,26 +157,24 @@ static void add_restore(GHashTable *all, const xmlNode *primitive)
     }
 }
 
-/* Gets a table of struct kmr_ctl_unfinished, by the VM's name. */
-static kmr_err read_all(GHashTable **ret_all)
+/* Returns the rest of the element's ID, which begins with `prefix`. */
+static const char *vm_in_id(const xmlNode *element, const char *prefix)
 {
-    json_auto_t *sites = NULL;
-    char id[KMR_CTL_RESOURCE_ID_MAX], node[KMR_NODE_MAX];
-    const xmlNode *first, *n;
+    return kmr_ctl_cib_prop(element, "id") + strlen(prefix);
+}
+
+/* Returns a table of struct kmr_ctl_unfinished, by the VM's name. */
+static GHashTable *read_all(const xmlNode *config)
+{
+    KMR_CTL_SCRATCH_SCOPE;
+    GHashTable *all =
+        g_hash_table_new_full(g_str_hash, g_str_equal, NULL, g_free);
+    json_auto_t *sites = kmr_ctl_site_record_list(config);
     const json_t *site;
-    GHashTable *all;
-    xmlDoc *doc;
     size_t i;
 
-    TRY(kmr_ctl_site_record_list(&sites));
-    TRY(kmr_ctl_cib_query(query, &doc));
-    all = g_hash_table_new_full(g_str_hash, g_str_equal, NULL, g_free);
-    first = xmlFirstElementChild(xmlDocGetRootElement(doc));
-    for (n = first; n; n = n->next) {
-        if (kmr_xml_is(n, "template") &&
-            kmr_xml_prop(n, "id", id, sizeof(id))) {
-            add_record(all, id + strlen(RECORD_ID), n);
-        }
+    KMR_XML_EACH(record, config, "resources/template" ID_BEGINS, RECORD_ID) {
+        add_record(all, vm_in_id(record, RECORD_ID), record);
     }
     json_array_foreach(sites, i, site) {
         if (kmr_ctl_json_is(site, "role", "promoting")) {
@@ -195,40 +183,30 @@ static kmr_err read_all(GHashTable **ret_all)
             add_marker(all, kmr_ctl_json_str(site, "vm"), "", &demoting);
         }
     }
-    for (n = first; n; n = n->next) {
-        if (kmr_xml_is(n, "primitive")) {
-            add_restore(all, n);
-        } else if (kmr_xml_is(n, "rsc_location") &&
-                   kmr_xml_prop(n, "id", id, sizeof(id))) {
-            kmr_xml_prop(kmr_xml_find(n, "rule/expression"), "value", node,
-                         sizeof(node));
-            if (g_str_has_prefix(id, PIN_ID)) {
-                add_marker(all, id + strlen(PIN_ID), node, &pin);
-            } else {
-                add_marker(all, id + strlen(KMR_CTL_UNFINISHED_PROTECT_PIN), "",
-                           &protecting);
-            }
-        }
+    KMR_XML_EACH(primitive, config,
+                 "resources//" KMR_CTL_CIB_VM "[*/nvpair/@name='restoring']") {
+        add_restore(all, primitive);
     }
-    xmlFreeDoc(doc);
-    *ret_all = all;
-    return 0;
+    KMR_XML_EACH(location, config, PINS, PIN_ID) {
+        add_marker(all, vm_in_id(location, PIN_ID),
+                   kmr_ctl_xml_str(location, "rule/expression/@value"), &pin);
+    }
+    KMR_XML_EACH(location, config, PINS, KMR_CTL_UNFINISHED_PROTECT_PIN) {
+        add_marker(all, vm_in_id(location, KMR_CTL_UNFINISHED_PROTECT_PIN), "",
+                   &protecting);
+    }
+    return all;
 }
 
 /* ---- The readers ---- */
 
-kmr_err kmr_ctl_unfinished_get(const char *vm,
-                               struct kmr_ctl_unfinished *ret_found)
+struct kmr_ctl_unfinished kmr_ctl_unfinished_of(const xmlNode *config,
+                                                const char *vm)
 {
-    g_autoptr(GHashTable) all = NULL;
-    int err = read_all(&all);
+    g_autoptr(GHashTable) all = read_all(config);
+    const struct kmr_ctl_unfinished *found = g_hash_table_lookup(all, vm);
 
-    if (!err) {
-        const struct kmr_ctl_unfinished *found = g_hash_table_lookup(all, vm);
-
-        *ret_found = found ? *found : (struct kmr_ctl_unfinished){ 0 };
-    }
-    return err;
+    return found ? *found : (struct kmr_ctl_unfinished){};
 }
 
 char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished)
@@ -275,42 +253,28 @@ static json_t *to_json(const struct kmr_ctl_unfinished *entry)
                      entry->undo, "text", text);
 }
 
-static json_t *list(void)
+json_t *kmr_ctl_unfinished_list(const xmlNode *config)
 {
-    g_autoptr(GHashTable) all = NULL;
-    g_autoptr(GList) vms = NULL;
-    json_t *array;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster later = {};
+    g_autoptr(GHashTable) all = read_all(config);
+    g_autoptr(GList) vms =
+        g_list_sort(g_hash_table_get_keys(all), (GCompareFunc)strcmp);
+    json_t *array = config ? json_array() : NULL;
 
-    if (QUIETLY(read_all(&all)) != 0) {
-        return NULL;
-    }
-    array = json_array();
-    vms = g_list_sort(g_hash_table_get_keys(all), (GCompareFunc)strcmp);
     for (const GList *vm = vms; vm; vm = vm->next) {
         struct kmr_ctl_unfinished entry =
             *(struct kmr_ctl_unfinished *)g_hash_table_lookup(all, vm->data);
 
-        /* The command may have ended between the query and the lock's test. */
-        if (!entry.running) {
-            QUIETLY(kmr_ctl_unfinished_get(vm->data, &entry));
+        /* The command may have ended between the snapshot and the lock's test. */
+        if (!entry.running &&
+            (later.config ||
+             QUIETLY(kmr_ctl_cluster_load(&later, KMR_CTL_CLUSTER_CONFIG)) ==
+                 0)) {
+            entry = kmr_ctl_unfinished_of(later.config, vm->data);
         }
         if (entry.kind) {
             json_array_append_new(array, to_json(&entry));
         }
     }
     return array;
-}
-
-json_t *kmr_ctl_unfinished_cached(void)
-{
-    static json_t *cache;
-    static uint64_t expiry_ms;
-
-    if (kmr_now_ms() >= expiry_ms) {
-        json_decref(cache);
-        /* If crm_mon has timed out, so would the queries. */
-        cache = kmr_ctl_pacemaker_section("resources") ? list() : NULL;
-        expiry_ms = kmr_now_ms() + CACHE_MS;
-    }
-    return cache;
 }

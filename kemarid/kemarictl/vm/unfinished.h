@@ -15,6 +15,7 @@
 
 #include <glib.h>
 #include <jansson.h>
+#include <libxml/tree.h>
 
 #include "core/ownership_record.h"
 #include "kemarictl/util/error.h"
@@ -51,21 +52,24 @@ struct kmr_ctl_unfinished {
     bool running;            /* Its command has the VM's lock. */
 };
 
-/* Gets the unfinished operation of `vm`, which may have the kind 0. */
-kmr_err kmr_ctl_unfinished_get(const char *vm,
-                               struct kmr_ctl_unfinished *ret_found);
+/* Returns the unfinished operation of `vm`, which may have the kind 0. */
+struct kmr_ctl_unfinished kmr_ctl_unfinished_of(const xmlNode *config,
+                                                const char *vm);
 
 /*
- * Returns those of all VMs (docs/interfaces.md), or NULL if Pacemaker does
- * not answer. A cache owns the array until the next call, and lasts 5 s.
+ * Returns those of all VMs as a new array (docs/interfaces.md), or NULL for NULL.
+ * Before it calls one interrupted, it looks at the live CIB again.
  */
-json_t *kmr_ctl_unfinished_cached(void);
+json_t *kmr_ctl_unfinished_list(const xmlNode *config);
 
 /* Returns what has happened and what to do, as one line to g_free(). */
 char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished);
 
 /* These create or replace a record, and delete it. Hold the VM's lock. */
-kmr_err kmr_ctl_unfinished_record(const struct kmr_ctl_unfinished *unfinished);
-kmr_err kmr_ctl_unfinished_forget(const char *vm);
+kmr_err kmr_ctl_unfinished_record(xmlNode *config,
+                                  const struct kmr_ctl_unfinished *unfinished);
+kmr_err kmr_ctl_unfinished_forget(xmlNode *config, const char *vm);
+
+#include "kemarictl/vm/former.h"
 
 #endif

@@ -16,14 +16,13 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "hypervisor/domxml.h"
-#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/placeholder.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cib_rule.h"
 
 #define RECORD_ID "kemari-former-%s"
 #define RECORD "resources/template[@id='" RECORD_ID "']"
@@ -31,18 +30,13 @@
     "primitive[@type='VirtualDomain' or @template=" \
     "//template[@type='VirtualDomain']/@id]"
 #define CONFIG_FILE "instance_attributes/nvpair[@name='config']/@value"
-#define VM_PARAMETER "instance_attributes/nvpair[@name='vm']"
-#define GUEST_DISK                                                            \
-    "devices/disk[not(@device='cdrom' or target/@dev='" KMR_DOMXML_TPM_TARGET \
-    "')]"
-#define IMAGE "source/@file | source/@dev"
 #define ONLINE "status/node_state[@crmd='online']"
 #define HISTORY "lrm/*/lrm_resource[@id='%s']/lrm_rsc_op"
 #define IN_MAINTENANCE                                      \
     "(crm_config//nvpair[@name='maintenance-mode'] | "      \
     "nodes/node[@uname='%s']//nvpair[@name='maintenance'])" \
     "[" KMR_CTL_CIB_TRUE "]"
-#define REFRESH_TIMEOUT_MS 90000u
+
 
 /* ---- The record ---- */
 
@@ -60,10 +54,7 @@ static void write_record(xmlNode *config, const char *vm, xmlDoc *record)
     g_autofree char *xml = kmr_xml_dump(record, "UTF-8");
     g_autofree char *encoded = g_uri_escape_string(xml, " /=:", FALSE);
 
-    kmr_ctl_cib_put(kmr_xml_child(config, "resources"),
-                    "<template id='" RECORD_ID "' class='ocf' "
-                    "provider='kemari' type='vm' description='%s'/>",
-                    vm, encoded);
+    kmr_ctl_cib_put_record(config, kmr_ctl_text(RECORD_ID, vm), encoded);
 }
 
 static xmlNode *former(xmlDoc *record)
@@ -81,24 +72,28 @@ static char *checksum(const char *xml)
     return g_compute_checksum_for_string(G_CHECKSUM_SHA256, xml, -1);
 }
 
-kmr_err kmr_ctl_virtual_domain_forget(const char *vm)
+kmr_err kmr_ctl_virtual_domain_forget(xmlNode *config, const char *vm)
 {
-    g_autofree char *path = g_strdup_printf("/cib/configuration/" RECORD, vm);
-
-    return kmr_ctl_cib_delete(path);
+    return kmr_ctl_cib_remove(config, kmr_ctl_text(RECORD_ID, vm));
 }
 
 /* ---- Queries ---- */
 
+/* Returns the domain in the resource's file, or NULL. */
+static struct kmr_ctl_domain *read_domain(const xmlNode *primitive)
+{
+    struct kmr_ctl_domain *domain = NULL;
+
+    QUIETLY(kmr_ctl_domain_read_file(kmr_ctl_xml_str(primitive, CONFIG_FILE),
+                                     &domain));
+    return domain;
+}
+
 static bool manages(const xmlNode *primitive, const char *vm)
 {
-    g_autofree char *path = kmr_xml_text(kmr_xml_find(primitive, CONFIG_FILE));
-    struct kmr_domxml *dom = NULL;
-    bool same = path && kmr_domxml_read_file(path, &dom, NULL) == 0 &&
-                strcmp(kmr_domxml_name(dom), vm) == 0;
+    const struct kmr_ctl_domain *domain = read_domain(primitive);
 
-    kmr_domxml_free(dom);
-    return same;
+    return domain && strcmp(domain->vm, vm) == 0;
 }
 
 /* Returns the VM's next VirtualDomain resource after the element `after`. */
@@ -126,10 +121,9 @@ static kmr_err check_return(const xmlNode *config, const struct kmr_ctl_vm *vm,
 
 kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    int err = kmr_ctl_cib_read(&cib);
-    g_autoptr(xmlDoc) record = read_record(cib.config, vm->name);
-    const xmlNode *present = find_next(cib.config, vm->name);
+    const xmlNode *config = vm->cluster.config;
+    g_autoptr(xmlDoc) record = read_record(config, vm->name);
+    const xmlNode *present = find_next(config, vm->name);
     g_autofree char *id = id_of(present ? present : former(record));
     g_autofree char *second = id_of(find_next(present, vm->name));
 
@@ -138,7 +132,7 @@ kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id)
                             "both %s and %s manage %s; remove one of them", id,
                             second ? second : vm->resource.id, vm->name);
     }
-    if (kmr_xml_findf(cib.config, IN_MAINTENANCE, vm->node)) {
+    if (kmr_xml_findf(config, IN_MAINTENANCE, vm->node)) {
         return kmr_ctl_fail(
             -EBUSY,
             "Pacemaker starts nothing on %s in maintenance mode; "
@@ -146,55 +140,48 @@ kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id)
             vm->node);
     }
     if (present) {
-        err = kmr_ctl_constraints_check_promotable(cib.config, id);
+        TRY(kmr_ctl_constraints_check_promotable(config, id));
     } else if (id) {
-        err = check_return(cib.config, vm, id);
+        TRY(check_return(config, vm, id));
     }
-    if (!err) {
-        *ret_id = g_steal_pointer(&id);
-    }
-    return err;
+    *ret_id = g_steal_pointer(&id);
+    return 0;
 }
 
-kmr_err kmr_ctl_virtual_domain_is_moving(const char *vm)
+bool kmr_ctl_virtual_domain_is_moving(const struct kmr_ctl_vm *vm)
 {
-    g_autofree char *condition =
-        g_strdup_printf(ONLINE "/@uname=" KMR_CTL_PLACEHOLDER_NODE, vm);
-
-    return kmr_ctl_cib_test(condition);
+    return kmr_xml_findf(vm->cluster.cib,
+                         ONLINE "[@uname=" KMR_CTL_PLACEHOLDER_NODE "]",
+                         vm->name);
 }
 
 /* ---- The beginning of a transfer ---- */
 
-/* Pacemaker forgets the resource's state, and probes it where it may. */
-static kmr_err refresh(const char *id)
-{
-    return kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh",
-                                        "--resource", id),
-                               NULL, REFRESH_TIMEOUT_MS, NULL);
-}
 
 /*
  * Pacemaker stops a deleted resource that it believes to be active, even an
  * unmanaged one. So it first has to forget the resource, and not probe it.
  */
-static kmr_err delete_running(struct kmr_ctl_cib *cib, xmlNode *primitive,
-                              const char *placeholder)
+static kmr_err delete_running(struct kmr_ctl_cluster *cluster, xmlNode *config,
+                              xmlNode *primitive, const char *placeholder)
 {
     g_autofree char *id = id_of(primitive);
-    g_autofree char *ban_id = g_strconcat(placeholder, "-ban", NULL);
-    xmlNode *ban = kmr_ctl_constraints_pin(cib->config, ban_id, id, "#none");
+    xmlNode *ban =
+        kmr_ctl_constraints_pin(config, kmr_ctl_text("%s-ban", placeholder), id,
+                                "#none");
 
     kmr_xml_set(ban, "resource-discovery", "never");
-    kmr_ctl_constraints_move(cib->config, id, placeholder);
-    TRY(kmr_ctl_cib_wait("finish an action of", id,
-                         "not(" ONLINE "/" HISTORY "[@op-status=-1])", id));
-    TRY(kmr_ctl_cib_commit(cib));
-    TRY(refresh(id));
-    TRY(kmr_ctl_cib_wait("forget", id, "not(" ONLINE "/" HISTORY ")", id));
+    kmr_ctl_constraints_move(config, id, placeholder);
+    TRY(kmr_ctl_cluster_await(
+        cluster, "finish an action of", id,
+        kmr_ctl_text("not(" ONLINE "/" HISTORY "[@op-status=-1])", id)));
+    TRY(kmr_ctl_cluster_commit(cluster, config));
+    TRY(kmr_ctl_cluster_reprobe(id, NULL));
+    TRY(kmr_ctl_cluster_await(cluster, "forget", id,
+                              kmr_ctl_text("not(" ONLINE "/" HISTORY ")", id)));
     kmr_xml_drop(ban);
     kmr_xml_drop(primitive);
-    return kmr_ctl_cib_commit(cib);
+    return kmr_ctl_cluster_commit(cluster, config);
 }
 
 /*
@@ -203,46 +190,42 @@ static kmr_err delete_running(struct kmr_ctl_cib *cib, xmlNode *primitive,
  */
 static bool has_stale_disks(const xmlNode *primitive, const char *xml)
 {
-    g_autofree char *path = kmr_xml_text(kmr_xml_find(primitive, CONFIG_FILE));
-    g_autoptr(xmlDoc) live = kmr_xml_parse(xml, strlen(xml));
-    struct kmr_domxml *dom = NULL;
-    bool stale = kmr_domxml_read_file(path, &dom, NULL) != 0;
-    const xmlNode *disk;
+    const struct kmr_ctl_domain *stored = read_domain(primitive);
+    const struct kmr_ctl_domain *live = kmr_ctl_domain_try(xml);
 
-    for (int i = 1; !stale && (disk = kmr_xml_findf(xmlDocGetRootElement(live),
-                                                    GUEST_DISK "[%d]", i));
-         i++) {
-        g_autofree char *target =
-            kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
-        const xmlNode *old =
-            kmr_xml_findf(xmlDocGetRootElement(kmr_domxml_doc(dom)),
-                          GUEST_DISK "[target/@dev='%s']", target);
-        g_autofree char *then = kmr_xml_text(kmr_xml_find(old, IMAGE));
-        g_autofree char *now = kmr_xml_text(kmr_xml_find(disk, IMAGE));
-
-        stale = !old || (then && g_strcmp0(then, now) != 0);
+    if (!stored || !live) {
+        return true;
     }
-    kmr_domxml_free(dom);
-    return stale;
+    KMR_CTL_EACH_DISK(disk, live) {
+        const struct kmr_ctl_disk *old =
+            kmr_ctl_domain_disk(stored, disk->target);
+
+        if (disk->is_tpm || kmr_xml_prop_is(disk->element, "device", "cdrom")) {
+            continue;
+        }
+        if (!old || (old->path && g_strcmp0(old->path, disk->path) != 0)) {
+            return true;
+        }
+    }
+    return false;
 }
 
-kmr_err kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
+kmr_err kmr_ctl_virtual_domain_begin(struct kmr_ctl_vm *vm,
                                      const struct kmr_ctl_transfer *transfer,
                                      const char *xml)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    g_autofree char *placeholder =
-        g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm->name);
+    const char *placeholder = kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID, vm->name);
     g_autofree char *sum = checksum(xml);
-    int err = kmr_ctl_cib_read(&cib);
-    g_autoptr(xmlDoc) record = read_record(cib.config, vm->name);
-    xmlNode *present = find_next(cib.config, vm->name), *root;
+    xmlNode *config;
+
+    TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
+    g_autoptr(xmlDoc) record = read_record(config, vm->name);
+    xmlNode *present = find_next(config, vm->name), *root;
 
     if (!present && !record) {
-        return err;
+        return 0;
     }
-    if (present &&
-        !kmr_xml_findf(cib.config, KMR_CTL_PLACEHOLDER_NODE, vm->name)) {
+    if (present && !kmr_xml_findf(config, KMR_CTL_PLACEHOLDER_NODE, vm->name)) {
         xmlFreeDoc(record);
         record = kmr_xml_parse("<former/>", strlen("<former/>"));
         root = xmlDocGetRootElement(record);
@@ -250,30 +233,32 @@ kmr_err kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
         kmr_xml_set(root, "checksum",
                     has_stale_disks(present, xml) ? NULL : sum);
         kmr_xml_set(root, "pin", transfer->replicated ? vm->node : NULL);
-        write_record(cib.config, vm->name, record);
+        write_record(config, vm->name, record);
         kmr_ctl_cib_set_meta(present, "is-managed", "false");
     }
-    TRY(kmr_ctl_placeholder_start(&cib, vm->name, vm->node, transfer->running));
+    TRY(kmr_ctl_placeholder_start(&vm->cluster, config, vm->name, vm->node,
+                                  transfer->running));
     if (present) {
         puts("Removing the VirtualDomain resource");
-        return delete_running(&cib, present, placeholder);
+        return delete_running(&vm->cluster, config, present, placeholder);
     }
-    kmr_ctl_constraints_move(cib.config, vm->resource.clone, placeholder);
+    kmr_ctl_constraints_move(config, vm->resource.clone, placeholder);
     if (vm->resource.clone[0]) {
-        kmr_ctl_constraints_opt_in(cib.config, vm->resource.clone, vm->node);
+        kmr_ctl_constraints_opt_in(config, vm->resource.clone, vm->node);
     }
-    return kmr_ctl_cib_commit(&cib);
+    return kmr_ctl_cluster_commit(&vm->cluster, config);
 }
 
 /* ---- Its end ---- */
 
-kmr_err kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
+kmr_err kmr_ctl_virtual_domain_prepare(struct kmr_ctl_vm *vm,
                                        const struct kmr_ctl_transfer *transfer,
                                        bool enabled)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    int err = kmr_ctl_cib_read(&cib);
-    g_autoptr(xmlDoc) record = read_record(cib.config, vm->name);
+    xmlNode *config;
+
+    TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
+    g_autoptr(xmlDoc) record = read_record(config, vm->name);
     xmlNode *root = xmlDocGetRootElement(record);
     g_autofree char *file =
         kmr_xml_text(kmr_xml_find(former(record), CONFIG_FILE));
@@ -283,7 +268,7 @@ kmr_err kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
     bool outdated;
 
     if (!file) {
-        return err;
+        return 0;
     }
     outdated = access(file, F_OK) != 0 ||
                (sum && !kmr_xml_prop_is(root, "checksum", sum));
@@ -292,9 +277,10 @@ kmr_err kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
     }
     kmr_ctl_cib_set_meta(former(record), "target-role",
                          enabled ? NULL : "Stopped");
-    write_record(cib.config, vm->name, record);
-    if ((err = kmr_ctl_cib_commit(&cib)) || !outdated) {
-        return err;
+    write_record(config, vm->name, record);
+    TRY(kmr_ctl_cluster_commit(&vm->cluster, config));
+    if (!outdated) {
+        return 0;
     }
     printf("Writing the present definition to %s\n", file);
     return g_file_set_contents_full(file, transfer->libvirt_xml, -1,
@@ -305,23 +291,15 @@ kmr_err kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
                : kmr_ctl_fail(-EIO, "%s", error->message);
 }
 
-/* A needless refresh would restart the dependents that it may still have. */
-static kmr_err refresh_if_stale(const char *id)
-{
-    g_autofree char *condition =
-        g_strdup_printf(ONLINE "/" HISTORY "[../@type!='VirtualDomain']", id);
-    int stale = kmr_ctl_cib_test(condition);
-
-    return stale > 0 ? refresh(id) : stale;
-}
 
 /*
  * The resource is unmanaged until its probe has found the guest. With the old
  * history of its ID, Pacemaker could otherwise start a second one.
  */
-static kmr_err restore(struct kmr_ctl_cib *cib, const char *vm, xmlDoc *record)
+static kmr_err restore(struct kmr_ctl_cluster *cluster, xmlNode *config,
+                       const char *vm, xmlDoc *record)
 {
-    xmlNode *resources = kmr_xml_child(cib->config, "resources");
+    xmlNode *resources = kmr_xml_child(config, "resources");
     g_autofree char *id = id_of(former(record));
     g_autofree char *pin = g_strconcat("kemari-released-", vm, NULL);
     g_autofree char *ban =
@@ -332,18 +310,24 @@ static kmr_err restore(struct kmr_ctl_cib *cib, const char *vm, xmlDoc *record)
     printf("Restoring the VirtualDomain resource %s\n", id);
     kmr_ctl_cib_set_meta(kmr_ctl_cib_put_copy(resources, former(record)),
                          "is-managed", "false");
-    kmr_xml_drop_all(cib->config, ban);
-    TRY(kmr_ctl_cib_commit(cib));
-    TRY(refresh_if_stale(id));
-    TRY(kmr_ctl_cib_wait("probe", id,
-                         "not(" ONLINE "[@uname=" KMR_CTL_PLACEHOLDER_NODE
-                         "][not(" HISTORY "[@op-status!=-1]"
-                         "[../@type='VirtualDomain'])])",
-                         vm, id));
+    kmr_xml_drop_all(config, ban);
+    TRY(kmr_ctl_cluster_commit(cluster, config));
+    TRY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CIB));
+    /* A needless refresh would restart the dependents that it may still have. */
+    if (kmr_xml_findf(cluster->cib,
+                      ONLINE "/" HISTORY "[../@type!='VirtualDomain']", id)) {
+        TRY(kmr_ctl_cluster_reprobe(id, NULL));
+    }
+    TRY(kmr_ctl_cluster_await(cluster, "probe", id,
+                              kmr_ctl_text("not(" ONLINE
+                                           "[@uname=" KMR_CTL_PLACEHOLDER_NODE
+                                           "][not(" HISTORY "[@op-status!=-1]"
+                                           "[../@type='VirtualDomain'])])",
+                                           vm, id)));
     kmr_ctl_cib_put_copy(resources, former(record));
-    kmr_xml_drop(kmr_xml_findf(cib->config, RECORD, vm));
+    kmr_xml_drop(kmr_xml_findf(config, RECORD, vm));
     if (node) {
-        kmr_ctl_constraints_pin(cib->config, pin, id, node);
+        kmr_ctl_constraints_pin(config, pin, id, node);
         printf("%s may run only on %s. When the other hosts have its present "
                "disks and XML file, run: pcs constraint delete %s\n",
                id, node, pin);
@@ -369,26 +353,25 @@ static void inherit(xmlNode *clone, const xmlNode *former, const char *vm)
     kmr_xml_drop_all(clone, pin);
 }
 
-kmr_err kmr_ctl_virtual_domain_end(const char *vm)
+kmr_err kmr_ctl_virtual_domain_end(struct kmr_ctl_vm *vm)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    int err = kmr_ctl_cib_read(&cib);
-    g_autoptr(xmlDoc) record = read_record(cib.config, vm);
-    xmlNode *clone = kmr_xml_findf(cib.config,
-                                   "resources/clone[" KMR_CTL_CIB_VM
-                                   "[(@id[not(../" VM_PARAMETER
-                                   ")] | " VM_PARAMETER "/@value)='%s']]",
-                                   vm);
+    xmlNode *config;
+
+    TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
+    g_autoptr(xmlDoc) record = read_record(config, vm->name);
+    xmlNode *clone =
+        kmr_xml_find(kmr_ctl_vm_resource_primitive(config, vm->name),
+                     "parent::clone");
     g_autofree char *heir = id_of(clone ? clone : former(record));
 
-    if (!heir || !kmr_xml_findf(cib.config, KMR_CTL_PLACEHOLDER_NODE, vm)) {
-        return err;
+    if (!heir || !kmr_xml_findf(config, KMR_CTL_PLACEHOLDER_NODE, vm->name)) {
+        return 0;
     }
     if (clone) {
-        inherit(clone, former(record), vm);
-    } else if ((err = restore(&cib, vm, record))) {
-        return err;
+        inherit(clone, former(record), vm->name);
+    } else {
+        TRY(restore(&vm->cluster, config, vm->name, record));
     }
-    kmr_ctl_placeholder_end(cib.config, vm, heir);
-    return kmr_ctl_cib_commit(&cib);
+    kmr_ctl_placeholder_end(config, vm->name, heir);
+    return kmr_ctl_cluster_commit(&vm->cluster, config);
 }

@@ -26,7 +26,7 @@ kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm,
  * Begins a transfer of a guest whose definition in the cluster is `xml`. A
  * VirtualDomain resource is recorded and deleted.
  */
-kmr_err kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
+kmr_err kmr_ctl_virtual_domain_begin(struct kmr_ctl_vm *vm,
                                      const struct kmr_ctl_transfer *transfer,
                                      const char *xml);
 
@@ -35,7 +35,7 @@ kmr_err kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
  * `config` file if that is outdated. The resource is `enabled`, or else
  * stopped. It is pinned if other nodes may have stale disks or a stale file.
  */
-kmr_err kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
+kmr_err kmr_ctl_virtual_domain_prepare(struct kmr_ctl_vm *vm,
                                        const struct kmr_ctl_transfer *transfer,
                                        bool enabled);
 
@@ -43,12 +43,12 @@ kmr_err kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
  * Ends a transfer. Kemari's resource gets the constraints, if it exists.
  * Otherwise the VirtualDomain resource is restored.
  */
-kmr_err kmr_ctl_virtual_domain_end(const char *vm);
+kmr_err kmr_ctl_virtual_domain_end(struct kmr_ctl_vm *vm);
 
-/* Returns 1 if a transfer has begun and its node is online, 0 or -errno. */
-kmr_err kmr_ctl_virtual_domain_is_moving(const char *vm);
+/* Returns true if a transfer has begun, and its node is online. */
+bool kmr_ctl_virtual_domain_is_moving(const struct kmr_ctl_vm *vm);
 
 /* Deletes the record of the former resource. */
-kmr_err kmr_ctl_virtual_domain_forget(const char *vm);
+kmr_err kmr_ctl_virtual_domain_forget(xmlNode *config, const char *vm);
 
 #endif

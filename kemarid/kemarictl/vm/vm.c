@@ -18,10 +18,11 @@
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/util/scratch.h"
 
 #define RESOURCE_TIMEOUT_MS 600000u
 #define INSPECT_TIMEOUT_MS 120000
-#define CLEANUP_TIMEOUT_MS 90000u
+
 #define SETTLE_TIMEOUT_MS 15000u
 #define REPLICA_FILE KMR_LOCALSTATEDIR "/lib/kemari/%s.replica"
 #define STUCK_TIMEOUT_MS 60000u
@@ -95,26 +96,14 @@ static void read_replicas(struct kmr_ctl_vm *vm)
     }
 }
 
-kmr_err kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm)
+static void read_status(struct kmr_ctl_vm *vm)
 {
-    struct kmr_info_status *status = NULL;
-    const struct kmr_info_pair *pair;
-    int err = QUIETLY(kmr_ctl_client_get_status(vm->name, &status));
+    struct kmr_info_status *status = vm->cluster.status;
 
-    if (!vm->pair) {
-        vm->pair = kmr_ctl_pair_status_none();
-    }
-    if (err < 0) {
-        return kmr_ctl_fail(err, "%s", kmr_ctl_client_strerror(err));
-    }
     /* kemarid does not know a VM that Pacemaker has never started. */
-    if (err && (err = kmr_ctl_client_get_status(NULL, &status))) {
-        return err;
-    }
-    pair = KMR_INFO_FIND(status->pairs, name, vm->name);
-    kmr_info_status_clear(&vm->status);
+    vm->pair = KMR_INFO_FIND(status->pairs, name, vm->name)
+                   ?: kmr_ctl_pair_status_none();
     vm->status = status;
-    vm->pair = pair ? pair : kmr_ctl_pair_status_none();
     COPY(vm->node, status->node);
     COPY(vm->primary, vm->pair->primary.node);
     COPY(vm->standby, vm->pair->standby.node);
@@ -125,34 +114,85 @@ kmr_err kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm)
     vm->generation = vm->pair->generation;
     vm->suspended_s = vm->pair->suspended_s;
     read_replicas(vm);
+}
+
+/* Loads `parts`. If that fails, the view keeps what it has pointed to. */
+static kmr_err load(struct kmr_ctl_vm *vm, unsigned parts)
+{
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster next = {
+        .timeout_ms = vm->cluster.timeout_ms
+    };
+
+    vm->pair = vm->pair ?: kmr_ctl_pair_status_none();
+    kmr_ctl_cluster_share(&next, &vm->cluster);
+    TRY(kmr_ctl_cluster_load(&next, parts));
+    kmr_ctl_cluster_share(&vm->cluster, &next);
     return 0;
 }
 
-/* Turns the result -ENOENT of a lookup into a success. */
-static kmr_err optional(int err, bool *ret_found)
+kmr_err kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm)
 {
-    *ret_found = err == 0;
-    return err == -ENOENT ? 0 : err;
+    TRY(load(vm, KMR_CTL_CLUSTER_STATUS));
+    read_status(vm);
+    return 0;
+}
+
+kmr_err kmr_ctl_vm_view(struct kmr_ctl_vm *vm,
+                        const struct kmr_ctl_cluster *cluster)
+{
+    const xmlNode *config = cluster->config;
+    g_autofree char *error = NULL;
+
+    kmr_ctl_cluster_share(&vm->cluster, cluster);
+    vm->pair = kmr_ctl_pair_status_none();
+    vm->status = NULL;
+    if (cluster->status) {
+        read_status(vm);
+    }
+    vm->resource = kmr_ctl_vm_resource_of(cluster, vm->name);
+    vm->has_resource = vm->resource.id[0];
+    vm->unfinished = kmr_ctl_unfinished_of(config, vm->name);
+    /* A damaged definition must not prevent a stop, or its own replacement. */
+    g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
+    QUIETLY(kmr_ctl_definition_get(config, vm->name, &vm->definition));
+    vm->site = (struct kmr_ctl_site){};
+    int err =
+        CATCH(&error, kmr_ctl_site_record_load(config, vm->name, &vm->site));
+
+    vm->has_site = err == 0;
+    return !config || err == 0 || err == -ENOENT
+               ? 0
+               : kmr_ctl_fail(err, "%s", error);
 }
 
 kmr_err kmr_ctl_vm_load(struct kmr_ctl_vm *vm)
 {
-    vm->resource = (struct kmr_ctl_vm_resource){ 0 };
-    vm->site = (struct kmr_ctl_site){ 0 };
-    g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
-    TRY(optional(kmr_ctl_vm_resource_get(vm->name, &vm->resource),
-                 &vm->has_resource));
-    TRY(optional(kmr_ctl_site_record_load(vm->name, &vm->site), &vm->has_site));
-    TRY(kmr_ctl_unfinished_get(vm->name, &vm->unfinished));
-    /* A damaged definition must not prevent a stop, or its own replacement. */
-    QUIETLY(kmr_ctl_definition_get(vm->name, &vm->definition));
-    return kmr_ctl_vm_refresh(vm);
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster next = {
+        .timeout_ms = vm->cluster.timeout_ms
+    };
+
+    /* After a failure, the view still has the parts that have arrived. */
+    QUIETLY(kmr_ctl_cluster_load(&next, KMR_CTL_CLUSTER_ALL));
+    TRY(kmr_ctl_vm_view(vm, &next));
+    return kmr_ctl_cluster_require(&next, KMR_CTL_CLUSTER_ALL);
+}
+
+kmr_err kmr_ctl_vm_update_resource(struct kmr_ctl_vm *vm)
+{
+    TRY(load(vm, KMR_CTL_CLUSTER_PACEMAKER));
+    vm->resource = kmr_ctl_vm_resource_of(&vm->cluster, vm->name);
+    vm->has_resource = vm->resource.id[0];
+    return vm->has_resource
+               ? 0
+               : kmr_ctl_fail(-ENOENT, "%s has no Pacemaker resource",
+                              vm->name);
 }
 
 void kmr_ctl_vm_clear(struct kmr_ctl_vm *vm)
 {
     vm->pair = kmr_ctl_pair_status_none();
-    kmr_info_status_clear(&vm->status);
+    vm->status = NULL;
+    kmr_ctl_cluster_clear(&vm->cluster);
     g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
 }
 
@@ -174,10 +214,29 @@ bool kmr_ctl_vm_await_hashing(const struct kmr_ctl_vm *vm,
 
 /* ---- What a command needs ---- */
 
+/* A view that has only been refreshed lacks the configuration. */
+static kmr_err require_config(struct kmr_ctl_vm *vm)
+{
+    return vm->cluster.config ? 0 : load(vm, KMR_CTL_CLUSTER_CIB);
+}
+
 static kmr_err require_definition(struct kmr_ctl_vm *vm)
 {
-    return vm->definition ? 0
-                          : kmr_ctl_definition_get(vm->name, &vm->definition);
+    if (vm->definition) {
+        return 0;
+    }
+    TRY(require_config(vm));
+    return kmr_ctl_definition_get(vm->cluster.config, vm->name,
+                                  &vm->definition);
+}
+
+static kmr_err require_site(struct kmr_ctl_vm *vm)
+{
+    if (!vm->has_site) {
+        TRY(require_config(vm));
+        TRY(kmr_ctl_site_record_load(vm->cluster.config, vm->name, &vm->site));
+    }
+    return kmr_ctl_site_record_require_usable(&vm->site);
 }
 
 /* kemarid learns of the replicas only when Pacemaker starts the resource. */
@@ -268,13 +327,16 @@ kmr_err kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm)
         return kmr_ctl_fail(-EREMOTE, "%s runs on %s; run this command on %s",
                             vm->name, vm->primary, vm->primary);
     }
-    if ((err = require_definition(vm)) ||
-        (vm->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
-         !vm->replicated && (err = check_first_boot(vm))) ||
-        !vm->pair->present) {
-        return err;
+    TRY(require_definition(vm));
+    if (vm->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
+        !vm->replicated) {
+        TRY(check_first_boot(vm));
     }
-    if ((err = ask_about_boot(vm, &obstacle)) <= 0) {
+    if (!vm->pair->present) {
+        return 0;
+    }
+    err = ask_about_boot(vm, &obstacle);
+    if (err <= 0) {
         return err ? kmr_ctl_fail(err, "%s", obstacle) : 0;
     }
     advice = advise(vm);
@@ -291,7 +353,6 @@ kmr_err kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm)
 kmr_err kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs)
 {
     const char *name = vm->name;
-    int err = 0;
 
     if (needs && !vm->pair->present && !vm->has_resource && !vm->definition) {
         return kmr_ctl_fail(-ENOENT,
@@ -315,14 +376,12 @@ kmr_err kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs)
             name);
     }
     if (needs & KMR_CTL_NEEDS_SITE) {
-        err = vm->has_site ? 0 : kmr_ctl_site_record_load(name, &vm->site);
-        err = err ? err : kmr_ctl_site_record_require_usable(&vm->site);
+        TRY(require_site(vm));
     }
-    if (!err && (needs & KMR_CTL_NEEDS_DEFINITION)) {
-        err = require_definition(vm);
+    if (needs & KMR_CTL_NEEDS_DEFINITION) {
+        TRY(require_definition(vm));
     }
-    return !err && (needs & KMR_CTL_NEEDS_DATA) ? kmr_ctl_vm_check_data(vm)
-                                                : err;
+    return needs & KMR_CTL_NEEDS_DATA ? kmr_ctl_vm_check_data(vm) : 0;
 }
 
 kmr_err kmr_ctl_vm_require_stopped(struct kmr_ctl_vm *vm)
@@ -353,9 +412,72 @@ kmr_err kmr_ctl_vm_clear_failures(const struct kmr_ctl_vm *vm)
 {
     return !vm->resource.failure[0] || vm->primary[0]
                ? 0
-               : kmr_ctl_program_run(KMR_ARGV("crm_resource", "--cleanup",
-                                              "--resource", vm->resource.id),
-                                     NULL, CLEANUP_TIMEOUT_MS, NULL);
+               : kmr_ctl_cluster_cleanup(vm->resource.id);
+}
+
+kmr_err kmr_ctl_vm_enable(struct kmr_ctl_vm *vm, bool enable)
+{
+    return KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_enable,
+                                  vm->name, enable);
+}
+
+kmr_err kmr_ctl_vm_await_resource(struct kmr_ctl_vm *vm, bool running,
+                                  uint32_t timeout_ms)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = timeout_ms };
+    const struct kmr_ctl_vm_resource *resource = &vm->resource;
+
+    while (kmr_ctl_wait_next(&wait)) {
+        TRY(kmr_ctl_vm_update_resource(vm));
+        if (running ? resource->running : !resource->active) {
+            return 0;
+        }
+        if (!resource->managed) {
+            return kmr_ctl_fail(
+                -EBUSY,
+                "Pacemaker does not manage %s now; `pcs status` shows why",
+                resource->id);
+        }
+    }
+    return kmr_ctl_fail(-ETIMEDOUT,
+                        "%s has not %s in %u s%s%s; see `kemarictl status %s`",
+                        vm->name, running ? "started" : "stopped",
+                        timeout_ms / 1000, resource->failure[0] ? ": " : "",
+                        resource->failure, vm->name);
+}
+
+kmr_err kmr_ctl_vm_delete_resource(struct kmr_ctl_vm *vm)
+{
+    TRY(load(vm, KMR_CTL_CLUSTER_PACEMAKER));
+    if (kmr_ctl_vm_resource_of(&vm->cluster, vm->name).active) {
+        return kmr_ctl_fail(-EBUSY,
+                            "%s is still active; run: kemarictl stop %s",
+                            vm->name, vm->name);
+    }
+    return KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_delete,
+                                  vm->name);
+}
+
+/* Returns what delays the boot, or "". `unplanned` is the scheduler's reason. */
+static const char *boot_obstacle(const struct kmr_ctl_vm *vm,
+                                 const char *unplanned)
+{
+    if (g_str_equal(vm->pair->reason_code, "blocked")) {
+        return kmr_ctl_pair_status_explain(vm->cluster.config, vm->pair);
+    }
+    if (vm->resource.failure[0]) {
+        return vm->resource.failure;
+    }
+    if (unplanned) {
+        return unplanned;
+    }
+    return vm->resource.active ? "" : "Pacemaker has not started it yet";
+}
+
+static kmr_err allow_boot(xmlNode *config, const char *vm)
+{
+    TRY(kmr_ctl_boot_time_allow(config, vm, NULL, false));
+    return kmr_ctl_vm_resource_enable(config, vm, true);
 }
 
 kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
@@ -364,16 +486,15 @@ kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
     uint64_t explained_ms = kmr_now_ms();
     g_autofree char *unplanned = NULL;
     const char *obstacle = "";
-    uint32_t boot_ms = 0;
-    int err;
 
     if (!vm->primary[0]) {
         printf("%s: booting\n", vm->name);
     }
-    err = kmr_ctl_boot_time_allow(vm->name, false, &boot_ms);
-    err = err ? err : kmr_ctl_vm_resource_enable(vm->name, true);
-    while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_vm_resource_get(vm->name, &vm->resource))) {
+    TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, allow_boot, vm->name));
+    uint32_t boot_ms = kmr_ctl_boot_time_ms(vm->cluster.config, vm->name);
+
+    while (kmr_ctl_wait_next(&wait)) {
+        TRY(kmr_ctl_vm_update_resource(vm));
         bool answers = QUIETLY(kmr_ctl_vm_refresh(vm)) == 0;
 
         if (vm->resource.running) {
@@ -389,12 +510,7 @@ kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
             unplanned = kmr_ctl_consequences_explain_no_boot(vm->resource.id);
             explained_ms = kmr_now_ms();
         }
-        obstacle = g_str_equal(vm->pair->reason_code, "blocked")
-                       ? kmr_ctl_pair_status_reason(vm->pair)
-                   : vm->resource.failure[0] ? vm->resource.failure
-                   : unplanned               ? unplanned
-                   : vm->resource.active     ? ""
-                                         : "Pacemaker has not started it yet";
+        obstacle = boot_obstacle(vm, unplanned);
         /* A boot may take long, but a lasting obstacle needs a person. */
         wait.timeout_ms = *obstacle && !vm->primary[0]
                               ? STUCK_TIMEOUT_MS
@@ -406,13 +522,9 @@ kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
             kmr_ctl_wait_progress(&wait, "  %s", obstacle);
         }
     }
-    if (err) {
-        return err;
-    }
     return kmr_ctl_fail(
         -ETIMEDOUT,
-        "%s is enabled, but has not started%s%s; see: kemarictl "
-        "status %s",
+        "%s is enabled, but has not started%s%s; see: kemarictl status %s",
         vm->name, *obstacle ? ": " : "", obstacle, vm->name);
 }
 
@@ -430,7 +542,7 @@ kmr_err kmr_ctl_vm_wait_stopped(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = STUCK_TIMEOUT_MS };
 
-    TRY(kmr_ctl_vm_resource_wait(vm->name, false, RESOURCE_TIMEOUT_MS));
+    TRY(kmr_ctl_vm_await_resource(vm, false, RESOURCE_TIMEOUT_MS));
     while (kmr_ctl_wait_next(&wait)) {
         if (QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 && is_closed(vm)) {
             return 0;
@@ -450,7 +562,7 @@ kmr_err kmr_ctl_vm_wait_stopped(struct kmr_ctl_vm *vm)
 kmr_err kmr_ctl_vm_stop(struct kmr_ctl_vm *vm)
 {
     printf("%s: shutting down\n", vm->name);
-    TRY(kmr_ctl_vm_resource_enable(vm->name, false));
+    TRY(kmr_ctl_vm_enable(vm, false));
     return kmr_ctl_vm_wait_stopped(vm);
 }
 
@@ -481,16 +593,14 @@ kmr_err kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request)
         return kmr_ctl_error_prefix(err, "the %s of %s failed: ", request,
                                     vm->name);
     }
-    while (kmr_ctl_wait_next(&wait) && !(err = kmr_ctl_vm_refresh(vm))) {
+    while (kmr_ctl_wait_next(&wait)) {
+        TRY(kmr_ctl_vm_refresh(vm));
         /* The status names the new primary before its QEMU has taken over. */
         if (vm->instance[0] && strcmp(vm->instance, before) != 0 &&
             !kmr_ctl_pair_status_is(vm->pair, "holding") &&
             !kmr_ctl_pair_status_is(vm->pair, "failed")) {
             return 0;
         }
-    }
-    if (err) {
-        return err;
     }
     return kmr_ctl_fail(-ETIMEDOUT,
                         "%s has not resumed; see: kemarictl events %s",

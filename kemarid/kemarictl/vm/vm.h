@@ -3,9 +3,7 @@
 #define KMR_KEMARICTL_VM_VM_H
 
 /*
- * The view that a command has of one VM. It joins kemarid's status with the
- * resource, the definition, the site's record and any unfinished operation.
- * The functions block, and follow error.h.
+ * The view that a command has of one VM. From a snapshot of the cluster, it joins kemarid's status with the resource, the definition, the site's record and any unfinished operation.
  */
 
 #include <stdbool.h>
@@ -18,6 +16,7 @@
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/vm/unfinished.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/vm/cluster.h"
 
 /* A replica is one node's copy of the disks. */
 struct kmr_ctl_replica {
@@ -36,9 +35,10 @@ struct kmr_ctl_replica {
 
 struct kmr_ctl_vm {
     const char *name;
+    struct kmr_ctl_cluster cluster;
 
     /* kmr_ctl_vm_refresh() sets these from kemarid's status. */
-    struct kmr_info_status *status;   /* NULL before the first reply */
+    struct kmr_info_status *status; /* the snapshot's, or NULL before a reply */
     const struct kmr_info_pair *pair; /* empty if kemarid does not know it */
     char node[KMR_NODE_MAX];          /* the local node */
     char primary[KMR_NODE_MAX], standby[KMR_NODE_MAX]; /* nodes, or "" */
@@ -67,6 +67,13 @@ kmr_err kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm);
 
 /* Updates the whole view. Its former `definition` is freed. */
 kmr_err kmr_ctl_vm_load(struct kmr_ctl_vm *vm);
+
+/* Sets the whole view from `cluster`, which it then shares. */
+kmr_err kmr_ctl_vm_view(struct kmr_ctl_vm *vm,
+                        const struct kmr_ctl_cluster *cluster);
+
+/* Updates only `resource`, for a wait. Returns -ENOENT if the VM has none. */
+kmr_err kmr_ctl_vm_update_resource(struct kmr_ctl_vm *vm);
 
 /* Frees the members of `vm`. The attribute does so at the end of a scope. */
 void kmr_ctl_vm_clear(struct kmr_ctl_vm *vm);
@@ -123,6 +130,20 @@ kmr_err kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm);
 
 /* Lets Pacemaker retry the nodes on which a stopped VM has failed to start. */
 kmr_err kmr_ctl_vm_clear_failures(const struct kmr_ctl_vm *vm);
+
+/* Enables or disables the resource in the live CIB, and does not wait. */
+kmr_err kmr_ctl_vm_enable(struct kmr_ctl_vm *vm, bool enable);
+
+/*
+ * Waits until the resource is `running`, or else until it is not `active`.
+ * Returns -ETIMEDOUT after `timeout_ms`, with the last failure of an action in
+ * the message. Returns -EBUSY at once if the resource is not managed.
+ */
+kmr_err kmr_ctl_vm_await_resource(struct kmr_ctl_vm *vm, bool running,
+                                  uint32_t timeout_ms);
+
+/* Deletes the resource, if any. Returns -EBUSY if it is active. */
+kmr_err kmr_ctl_vm_delete_resource(struct kmr_ctl_vm *vm);
 
 /* Enables the resource, and waits until the guest runs. Prints the progress. */
 kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm);

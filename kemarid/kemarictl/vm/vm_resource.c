@@ -7,48 +7,64 @@
 
 #include <glib.h>
 
-#include "common/vm_id.h"
 #include "core/text.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
-#include "kemarictl/util/wait.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/cib_rule.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/definition_file.h"
 #include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/util/scratch.h"
 
-#define TOOL_TIMEOUT_MS 30000u
+#define SET(member, text) g_strlcpy(member, text, sizeof(member))
 
 /* ---- The configuration ---- */
 
-static void read_parameter(const xmlNode *primitive, const char *name,
-                           char *ret_value, size_t size)
+static const char *parameter(const xmlNode *primitive, const char *name)
 {
-    g_autofree char *path =
-        g_strdup_printf("instance_attributes/nvpair[@name='%s']", name);
+    return kmr_ctl_cib_prop(
+        kmr_xml_findf(primitive, "instance_attributes/nvpair[@name='%s']",
+                      name),
+        "value");
+}
 
-    kmr_xml_prop(kmr_xml_find(primitive, path), "value", ret_value, size);
+static xmlNode *promotable_clone(const xmlNode *primitive)
+{
+    xmlNode *clone = kmr_xml_find(primitive, "parent::clone | parent::master");
+    const char *promotable =
+        kmr_ctl_cib_value(clone, "meta_attributes", "promotable", NULL);
+
+    return kmr_xml_is(clone, "master") || kmr_ctl_cib_is_true(promotable)
+               ? clone
+               : NULL;
+}
+
+static bool is_enabled(const xmlNode *primitive)
+{
+    const char *role = kmr_ctl_cib_meta(primitive, "target-role");
+
+    return !kmr_ctl_cib_is_stopped(role) &&
+           !(kmr_ctl_cib_is_unpromoted(role) && promotable_clone(primitive));
 }
 
 struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive)
 {
-    struct kmr_ctl_vm_resource found = { 0 };
+    struct kmr_ctl_vm_resource found = { .enabled = primitive &&
+                                                    is_enabled(primitive) };
 
-    kmr_xml_prop(primitive, "id", found.id, sizeof(found.id));
-    read_parameter(primitive, "vm", found.vm, sizeof(found.vm));
+    SET(found.id, kmr_ctl_cib_prop(primitive, "id"));
+    SET(found.vm, parameter(primitive, "vm"));
     if (!kmr_text_is_name(found.vm)) {
-        g_strlcpy(found.vm, found.id, sizeof(found.vm));
+        SET(found.vm, found.id);
     }
-    read_parameter(primitive, "config", found.config, sizeof(found.config));
-    read_parameter(primitive, "disks", found.disks, sizeof(found.disks));
-    read_parameter(primitive, "origin", found.origin, sizeof(found.origin));
-    read_parameter(primitive, "restoring", found.restoring,
-                   sizeof(found.restoring));
+    SET(found.config, parameter(primitive, "config"));
+    SET(found.disks, parameter(primitive, "disks"));
+    SET(found.origin, parameter(primitive, "origin"));
+    SET(found.restoring, parameter(primitive, "restoring"));
+    SET(found.clone, kmr_ctl_cib_prop(promotable_clone(primitive), "id"));
     return found;
 }
 
@@ -66,133 +82,84 @@ char *kmr_ctl_vm_resource_vm(const struct kmr_ctl_vm_resource *resource)
     return vm;
 }
 
-static bool manages(const struct kmr_ctl_vm_resource *resource, const char *vm)
+xmlNode *kmr_ctl_vm_resource_primitive(const xmlNode *config, const char *vm)
 {
-    g_autofree char *name = kmr_ctl_vm_resource_vm(resource);
+    KMR_CTL_SCRATCH_SCOPE;
+    xmlNode *found = NULL;
 
-    return strcmp(name, vm) == 0;
-}
-
-kmr_err kmr_ctl_vm_resource_find(const char *vm,
-                                 struct kmr_ctl_vm_resource *ret_resource)
-{
-    bool found = false;
-    xmlDoc *doc;
-
-    TRY(kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES "//" KMR_CTL_CIB_VM, &doc));
-    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
-         n = xmlNextElementSibling(n)) {
-        struct kmr_ctl_vm_resource each = kmr_ctl_vm_resource_parse(n);
-
+    KMR_XML_EACH(primitive, config, "resources//" KMR_CTL_CIB_VM) {
         /* Of two resources for one VM, the one with its name is preferred. */
-        if ((!found || strcmp(each.id, vm) == 0) && manages(&each, vm)) {
-            *ret_resource = each;
-            found = true;
+        if (found && !kmr_xml_prop_is(primitive, "id", vm)) {
+            continue;
+        }
+        struct kmr_ctl_vm_resource each = kmr_ctl_vm_resource_parse(primitive);
+        g_autofree char *name = kmr_ctl_vm_resource_vm(&each);
+
+        if (g_str_equal(name, vm)) {
+            found = primitive;
         }
     }
-    xmlFreeDoc(doc);
-    return found ? 0
-                 : kmr_ctl_fail(-ENOENT, "%s has no Pacemaker resource", vm);
+    return found;
+}
+
+static kmr_err require(const xmlNode *primitive, const char *vm)
+{
+    return primitive
+               ? 0
+               : kmr_ctl_fail(-ENOENT, "%s has no Pacemaker resource", vm);
+}
+
+static xmlNode *find_note(const xmlNode *config, const char *vm,
+                          const char *name)
+{
+    return kmr_text_is_name(vm)
+               ? kmr_xml_findf(config, "resources//nvpair[@id='%s-%s']", name,
+                               vm)
+               : NULL;
+}
+
+const char *kmr_ctl_vm_resource_note(const xmlNode *config, const char *vm,
+                                     const char *name)
+{
+    return kmr_ctl_cib_prop(find_note(config, vm, name), "value");
 }
 
 /* ---- The state ---- */
 
-/* Returns an instance in crm_mon's output that meets an XPath `condition`. */
-static const xmlNode *find_instance(const xmlNode *root, const char *id,
-                                    const char *condition)
+/* Returns true if an instance in crm_mon's output meets an XPath `condition`. */
+static bool has_instance(const xmlNode *mon, const char *id,
+                         const char *condition)
 {
-    g_autofree char *path =
-        g_strdup_printf("resources//resource[@id='%s'][%s]", id, condition);
-
-    return kmr_xml_find(root, path);
+    return kmr_xml_findf(mon, "resources//resource[@id='%s'][%s]", id,
+                         condition);
 }
 
-static void parse_state(const xmlNode *root,
-                        struct kmr_ctl_vm_resource *resource)
+struct kmr_ctl_vm_resource kmr_ctl_vm_resource_of(
+    const struct kmr_ctl_cluster *cluster, const char *vm)
 {
-    const char *id = resource->id;
-    const xmlNode *cloned =
-        find_instance(root, id, "parent::clone/@multi_state='true'");
-    g_autofree char *failure = g_strdup_printf(
+    const xmlNode *primitive =
+        kmr_ctl_vm_resource_primitive(cluster->config, vm);
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
+    const xmlNode *mon = cluster->mon;
+    const char *id = resource.id;
+
+    if (!primitive) {
+        return resource;
+    }
+    const xmlNode *failure = kmr_xml_findf(
+        mon,
         "failures/failure[starts-with(@op_key, concat('%s_', @task))][last()]",
         id);
 
-    kmr_xml_prop(cloned ? cloned->parent : NULL, "id", resource->clone,
-                 sizeof(resource->clone));
-    resource->enabled =
-        !find_instance(root, id,
-                       "@target_role='Stopped' or parent::*/@disabled='true'");
-    resource->managed = !find_instance(root, id, "@managed='false'");
-    resource->active = find_instance(root, id, "node or @role!='Stopped'");
-    resource->running = find_instance(
-        root, id,
-        cloned ? "@failed='false' and (@role='Promoted' or @role='Master')"
-               : "@failed='false' and @role='Started'");
-    kmr_xml_prop(kmr_xml_find(root, failure), "exitreason", resource->failure,
-                 sizeof(resource->failure));
-}
-
-/* The cache of pacemaker.h would hide the effect of a change. */
-static kmr_err update_state(struct kmr_ctl_vm_resource *resource)
-{
-    g_autofree char *out = NULL;
-    xmlDoc *doc;
-
-    if (kmr_ctl_program_run(KMR_ARGV("crm_mon", "-1", "--inactive",
-                                     "--output-as=xml",
-                                     "--include=none,resources,failures"),
-                            NULL, TOOL_TIMEOUT_MS, &out) != 0) {
-        return -EIO;
-    }
-    doc = kmr_xml_parse(out, strlen(out));
-    if (!kmr_xml_child(xmlDocGetRootElement(doc), "resources")) {
-        xmlFreeDoc(doc);
-        return kmr_ctl_fail(-EIO,
-                            "crm_mon shows no resources; check `pcs status`");
-    }
-    parse_state(xmlDocGetRootElement(doc), resource);
-    xmlFreeDoc(doc);
-    return 0;
-}
-
-kmr_err kmr_ctl_vm_resource_get(const char *vm,
-                                struct kmr_ctl_vm_resource *ret_resource)
-{
-    struct kmr_ctl_vm_resource resource;
-    int err = kmr_ctl_vm_resource_find(vm, &resource);
-
-    if (!err && !(err = update_state(&resource))) {
-        *ret_resource = resource;
-    }
-    return err;
-}
-
-kmr_err kmr_ctl_vm_resource_wait(const char *vm, bool running,
-                                 uint32_t timeout_ms)
-{
-    struct kmr_ctl_wait wait = { .timeout_ms = timeout_ms };
-    struct kmr_ctl_vm_resource resource;
-    int err = kmr_ctl_vm_resource_find(vm, &resource);
-
-    while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = update_state(&resource))) {
-        if (running ? resource.running : !resource.active) {
-            return 0;
-        }
-        if (!resource.managed) {
-            return kmr_ctl_fail(
-                -EBUSY,
-                "Pacemaker does not manage %s now; `pcs status` shows why",
-                resource.id);
-        }
-    }
-    if (err) {
-        return err;
-    }
-    return kmr_ctl_fail(-ETIMEDOUT,
-                        "%s has not %s in %u s%s%s; see `kemarictl status %s`",
-                        vm, running ? "started" : "stopped", timeout_ms / 1000,
-                        resource.failure[0] ? ": " : "", resource.failure, vm);
+    SET(resource.failure, kmr_ctl_cib_prop(failure, "exitreason"));
+    resource.managed = mon && !has_instance(mon, id, "@managed='false'");
+    resource.active = !mon || has_instance(mon, id, "node or @role!='Stopped'");
+    resource.running = has_instance(
+        mon, id,
+        resource.clone[0]
+            ? "@failed='false' and (@role='Promoted' or @role='Master')"
+            : "@failed='false' and @role='Started'");
+    return resource;
 }
 
 /* ---- Changes ---- */
@@ -319,21 +286,13 @@ static void add_options(xmlNode *primitive, xmlNode *resource, const char *list,
     }
 }
 
-kmr_err kmr_ctl_vm_resource_complete(const char *vm, const char *id,
-                                     GString *changes)
+kmr_err kmr_ctl_vm_resource_complete(xmlNode *config, const char *vm,
+                                     const char *id, GString *changes)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    xmlNode *primitive, *clone;
+    xmlNode *primitive = kmr_ctl_cib_primitive(config, id);
+    xmlNode *clone = kmr_xml_find(primitive, "ancestor::clone");
 
-    TRY(kmr_ctl_cib_read(&cib));
-    primitive =
-        strchr(id, '\'')
-            ? NULL
-            : kmr_xml_findf(cib.config, "resources//primitive[@id='%s']", id);
-    if (!primitive) {
-        return kmr_ctl_fail(-ENOENT, "%s has no Pacemaker resource", vm);
-    }
-    clone = kmr_xml_find(primitive, "ancestor::clone");
+    TRY(require(primitive, vm));
     /* An operation of the primitive would override that of its template. */
     if (!kmr_xml_find(primitive, "@template | operations/@id-ref")) {
         add_operations(primitive, id, vm, clone != NULL);
@@ -344,8 +303,8 @@ kmr_err kmr_ctl_vm_resource_complete(const char *vm, const char *id,
      */
     add_options(primitive, clone ? clone : primitive,
                 clone ? KMR_CTL_META : "failure-timeout=60s", changes);
-    kmr_ctl_constraints_complete(cib.config, changes);
-    return kmr_ctl_cib_commit(&cib);
+    kmr_ctl_constraints_complete(config, changes);
+    return 0;
 }
 
 /* The IDs of nodes, ACL users and references need not be unique. */
@@ -358,170 +317,143 @@ static bool is_taken(const xmlNode *config, const char *id,
                          id, id, replaced ? replaced : "");
 }
 
-static kmr_err choose_id(const xmlNode *config, const char *vm,
-                         const char *replaced, char **ret_id)
+const char *kmr_ctl_vm_resource_choose_id(const xmlNode *config, const char *vm,
+                                          const char *replaced)
 {
-    g_autofree char *id = g_strdup(vm), *name = NULL;
+    const char *id = kmr_ctl_text("%s", vm);
 
-    if (!kmr_text_is_name(vm)) {
-        return kmr_ctl_fail(-EINVAL, "invalid VM name: %s", vm);
-    }
     for (unsigned n = 1;
          g_ascii_isdigit(id[0]) || is_taken(config, id, replaced); n++) {
-        g_free(id);
-        id = n == 1 ? g_strconcat("vm-", vm, NULL)
-                    : g_strdup_printf("vm%u-%s", n, vm);
+        id =
+            n == 1 ? kmr_ctl_text("vm-%s", vm) : kmr_ctl_text("vm%u-%s", n, vm);
     }
-    name = kmr_vm_id_name(vm);
-    if (strcmp(id, name) != 0 && kmr_ctl_client_may_have_0_2()) {
-        return kmr_ctl_fail(-ENOTSUP,
-                            "Kemari 0.2 cannot run a VM with the name %s "
-                            "in this cluster; first upgrade all nodes",
-                            name);
-    }
-    *ret_id = g_steal_pointer(&id);
-    return 0;
-}
-
-kmr_err kmr_ctl_vm_resource_choose_id(const char *vm, const char *replaced,
-                                      char **ret_id)
-{
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    int err = kmr_ctl_cib_read(&cib);
-
-    return err ? err : choose_id(cib.config, vm, replaced, ret_id);
-}
-
-kmr_err kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced)
-{
-    g_autofree char *id = NULL;
-
-    return kmr_ctl_vm_resource_choose_id(vm, replaced, &id);
+    return id;
 }
 
 void kmr_ctl_vm_resource_set_vm(xmlNode *primitive, const char *vm)
 {
-    g_autofree char *id = kmr_xml_text(kmr_xml_find(primitive, "@id"));
-    xmlNode *set =
-        kmr_xml_findf(primitive, "*[@id='%s-instance_attributes']", id);
+    const char *id = kmr_ctl_cib_prop(primitive, "id");
 
     kmr_xml_drop_all(primitive, "instance_attributes/nvpair[@name='vm']");
-    if (strcmp(id, vm) == 0) {
-        return;
+    if (strcmp(id, vm) != 0) {
+        kmr_ctl_cib_put(
+            kmr_ctl_cib_ensure_set(primitive, "instance_attributes"),
+            "<nvpair id='%s-instance_attributes-vm' name='vm' value='%s'/>", id,
+            vm);
     }
-    if (!set) {
-        set = kmr_ctl_cib_put(
-            primitive, "<instance_attributes id='%s-instance_attributes'/>",
-            id);
-    }
-    kmr_ctl_cib_put(
-        set, "<nvpair id='%s-instance_attributes-vm' name='vm' value='%s'/>",
-        id, vm);
 }
 
-kmr_err kmr_ctl_vm_resource_create(const char *vm)
+kmr_err kmr_ctl_vm_resource_create(xmlNode *config, const char *vm)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    g_autofree char *id = NULL;
-    xmlNode *primitive, *clone;
-    struct kmr_ctl_vm_resource resource;
-
-    if (QUIETLY(kmr_ctl_vm_resource_find(vm, &resource)) == 0) {
+    if (!kmr_text_is_name(vm)) {
+        return kmr_ctl_fail(-EINVAL, "invalid VM name: %s", vm);
+    }
+    if (kmr_ctl_vm_resource_primitive(config, vm)) {
         return 0;
     }
-    TRY(kmr_ctl_cib_read(&cib));
-    TRY(choose_id(cib.config, vm, NULL, &id));
-    primitive = kmr_ctl_cib_put(
-        kmr_xml_child(cib.config, "resources"),
+    const char *id = kmr_ctl_vm_resource_choose_id(config, vm, NULL);
+    xmlNode *primitive = kmr_ctl_cib_put(
+        kmr_xml_child(config, "resources"),
         "<primitive id='%s' class='ocf' provider='kemari' type='vm'/>", id);
+
     kmr_ctl_vm_resource_set_vm(primitive, vm);
-    clone = add_clone(primitive, id, vm);
+    xmlNode *clone = add_clone(primitive, id, vm);
+
     kmr_ctl_cib_set_meta(clone, "target-role", "Stopped");
-    kmr_ctl_constraints_opt_in(cib.config, kmr_ctl_cib_prop(clone, "id"), NULL);
-    return kmr_ctl_cib_commit(&cib);
+    kmr_ctl_constraints_opt_in(config, kmr_ctl_cib_prop(clone, "id"), NULL);
+    return 0;
 }
 
-kmr_err kmr_ctl_vm_resource_make_promotable(const char *vm, const char *id,
-                                            bool dry_run)
+kmr_err kmr_ctl_vm_resource_make_promotable(xmlNode *config, const char *vm,
+                                            const char *id)
 {
-    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    g_autofree char *clone = g_strconcat(id, "-clone", NULL);
-    xmlNode *primitive;
+    const char *clone = kmr_ctl_text("%s-clone", id);
+    xmlNode *primitive =
+        kmr_xml_findf(config, "resources/" KMR_CTL_CIB_VM "[@id='%s']", id);
 
-    TRY(kmr_ctl_cib_read(&cib));
-    TRY(kmr_ctl_constraints_check_promotable(cib.config, id));
-    if (is_taken(cib.config, id, id)) {
+    TRY(kmr_ctl_constraints_check_promotable(config, id));
+    if (is_taken(config, id, id)) {
         return kmr_ctl_fail(-EEXIST,
                             "Pacemaker already uses the ID %s; delete "
                             "that object, or rename the resource",
                             clone);
     }
-    primitive =
-        kmr_xml_findf(cib.config, "resources/" KMR_CTL_CIB_VM "[@id='%s']", id);
-    if (!primitive) {
-        return kmr_ctl_fail(-ENOENT, "%s has no Pacemaker resource", vm);
-    }
+    TRY(require(primitive, vm));
     add_clone(primitive, id, vm);
-    kmr_ctl_constraints_move(cib.config, id, clone);
-    return dry_run ? 0 : kmr_ctl_cib_commit(&cib);
+    kmr_ctl_constraints_move(config, id, clone);
+    return 0;
 }
 
-kmr_err kmr_ctl_vm_resource_enable(const char *vm, bool enable)
+/* Replaces the own target roles of the primitive and its clone. */
+static void set_role(xmlNode *primitive, const char *role)
 {
-    struct kmr_ctl_vm_resource resource;
-    g_autofree char *roles = NULL;
-    int err = 0;
+    xmlNode *clone = kmr_xml_find(primitive, "parent::clone | parent::master");
 
-    TRY(kmr_ctl_vm_resource_find(vm, &resource));
-    if (!enable) {
-        /* crm_resource chooses between the primitive and its clone. */
-        err = kmr_ctl_program_run(KMR_ARGV("crm_resource", "--resource",
-                                           resource.id, "--meta",
-                                           "--set-parameter=target-role",
-                                           "--parameter-value=Stopped"),
-                                  NULL, TOOL_TIMEOUT_MS, NULL);
-        return err ? -EIO : 0;
+    kmr_ctl_cib_set_meta(primitive, "target-role", NULL);
+    kmr_ctl_cib_set_meta(clone ?: primitive, "target-role", role);
+}
+
+kmr_err kmr_ctl_vm_resource_enable(xmlNode *config, const char *vm, bool enable)
+{
+    xmlNode *primitive = kmr_ctl_vm_resource_primitive(config, vm);
+    const char *role = enable ? "Started" : "Stopped";
+
+    TRY(require(primitive, vm));
+    set_role(primitive, enable ? NULL : role);
+    /* The defaults, a group or a template have a role, too. */
+    if (is_enabled(primitive) != enable) {
+        set_role(primitive, role);
     }
-    roles =
-        g_strdup_printf("(//primitive[@id='%s'] | //clone[primitive/@id='%s'])"
-                        "/meta_attributes/nvpair[@name='target-role']",
-                        resource.id, resource.id);
-    return kmr_ctl_cib_delete(roles);
+    if (is_enabled(primitive) != enable) {
+        kmr_ctl_cib_set_meta(primitive, "target-role", role);
+    }
+    return 0;
 }
 
-kmr_err kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node)
+kmr_err kmr_ctl_vm_resource_unpromote(xmlNode *config, const char *vm)
 {
-    struct kmr_ctl_vm_resource resource;
-    g_autofree char *path = NULL, *xml = NULL;
+    xmlNode *primitive = kmr_ctl_vm_resource_primitive(config, vm);
 
-    TRY(kmr_ctl_vm_resource_find(vm, &resource));
+    TRY(require(primitive, vm));
+    set_role(primitive, "Unpromoted");
+    return 0;
+}
+
+kmr_err kmr_ctl_vm_resource_set_restoring(xmlNode *config, const char *vm,
+                                          const char *node)
+{
+    xmlNode *primitive = kmr_ctl_vm_resource_primitive(config, vm);
+
+    TRY(require(primitive, vm));
     if (!node) {
-        path =
-            g_strdup_printf("//primitive[@id='%s']//nvpair[@name='restoring']",
-                            resource.id);
-        return kmr_ctl_cib_delete(path);
+        kmr_xml_drop_all(primitive, ".//nvpair[@name='restoring']");
+        return 0;
     }
-    xml = g_markup_printf_escaped(
-        "<primitive id='%s'><instance_attributes id='%s-instance_attributes'>"
-        "<nvpair id='kemari-restoring-%s' name='restoring' value='%s'/>"
-        "</instance_attributes></primitive>",
-        resource.id, resource.id, vm, node);
-    return kmr_ctl_cib_merge(xml);
+    kmr_ctl_cib_put(
+        kmr_ctl_cib_ensure_set(primitive, "instance_attributes"),
+        "<nvpair id='kemari-restoring-%s' name='restoring' value='%s'/>", vm,
+        node);
+    return 0;
 }
 
-kmr_err kmr_ctl_vm_resource_set_meta(const char *vm, const char *name,
-                                     const char *value)
+kmr_err kmr_ctl_vm_resource_set_note(xmlNode *config, const char *vm,
+                                     const char *name, const char *value)
 {
-    struct kmr_ctl_vm_resource resource;
-    g_autofree char *xml = NULL;
+    xmlNode *old = find_note(config, vm, name);
 
-    TRY(kmr_ctl_vm_resource_find(vm, &resource));
-    xml = g_markup_printf_escaped(
-        "<primitive id='%s'><meta_attributes id='%s-meta_attributes'>"
-        "<nvpair id='%s-%s' name='%s' value='%s'/>"
-        "</meta_attributes></primitive>",
-        resource.id, resource.id, name, vm, name, value);
-    return kmr_ctl_cib_merge(xml);
+    if (old) {
+        kmr_xml_drop(old);
+    }
+    if (!value) {
+        return 0;
+    }
+    xmlNode *primitive = kmr_ctl_vm_resource_primitive(config, vm);
+
+    TRY(require(primitive, vm));
+    kmr_ctl_cib_put(kmr_ctl_cib_ensure_set(primitive, "meta_attributes"),
+                    "<nvpair id='%s-%s' name='%s' value='%s'/>", name, vm, name,
+                    value);
+    return 0;
 }
 
 /* In these XPaths, $IDS stands for the IDs of a primitive and of its clone. */
@@ -542,58 +474,55 @@ static const char dependencies[] =
     "(//" KMR_CTL_CIB_ORDER " | //" KMR_CTL_CIB_COLOCATION ")"
     "[(@first|@with-rsc|*/resource_ref/@id)=$IDS]";
 
-/* Returns the XPath for the primitive `id`, to g_free(). */
-static char *expand_ids(const char *xpath, const char *id)
+/* Returns all that `xpath` selects for the primitive `id`, and then NULL. */
+static xmlNode **select_for(const xmlNode *config, const char *xpath,
+                            const char *id)
 {
-    GString *path = g_string_new(xpath);
-    g_autofree char *ids =
-        g_strdup_printf("(" KMR_CTL_CIB_RESOURCES
-                        "//primitive[@id='%s'] | " KMR_CTL_CIB_RESOURCES
-                        "/clone[primitive/@id='%s'])/@id",
-                        id, id);
+    g_autoptr(GString) path = g_string_new(xpath);
 
-    g_string_replace(path, "$IDS", ids, 0);
-    return g_string_free(path, FALSE);
+    g_string_replace(
+        path, "$IDS",
+        kmr_ctl_text("(" KMR_CTL_CIB_RESOURCES
+                     "//primitive[@id='%s'] | " KMR_CTL_CIB_RESOURCES
+                     "/clone[primitive/@id='%s'])/@id",
+                     id, id),
+        0);
+    return kmr_ctl_xml_all(config, "%s", path->str);
 }
 
-kmr_err kmr_ctl_vm_resource_check_dependents(
-    const struct kmr_ctl_vm_resource *resource)
+kmr_err kmr_ctl_vm_resource_check_dependents(const xmlNode *config,
+                                             const char *id)
 {
-    g_autofree char *path = expand_ids(dependencies, resource->id);
-    xmlDoc *doc = NULL;
-    int err = kmr_ctl_cib_query(path, &doc);
-    const xmlNode *found = xmlFirstElementChild(xmlDocGetRootElement(doc));
-    char id[512];
+    const xmlNode *found = select_for(config, dependencies, id)[0];
 
-    if (found) {
-        kmr_xml_prop(found, "id", id, sizeof(id));
-        err = kmr_ctl_fail(
-            -EBUSY,
-            "Pacemaker would stop the resources that depend on %s; first run: "
-            "pcs %s %s",
-            resource->id,
-            kmr_xml_is(found, "group") ? "resource ungroup"
-                                       : "constraint delete",
-            id);
+    if (!found) {
+        return 0;
     }
-    xmlFreeDoc(doc);
-    return err;
+    return kmr_ctl_fail(
+        -EBUSY,
+        "Pacemaker would stop the resources that depend on %s; first run: "
+        "pcs %s %s",
+        id,
+        kmr_xml_is(found, "group") ? "resource ungroup" : "constraint delete",
+        kmr_ctl_cib_prop(found, "id"));
 }
 
-kmr_err kmr_ctl_vm_resource_delete(const char *vm)
+kmr_err kmr_ctl_vm_resource_delete(xmlNode *config, const char *vm)
 {
-    struct kmr_ctl_vm_resource resource;
-    g_autofree char *error = NULL, *path = NULL;
-    int err = CATCH(&error, kmr_ctl_vm_resource_get(vm, &resource));
+    const xmlNode *primitive = kmr_ctl_vm_resource_primitive(config, vm);
 
-    if (err) {
-        return err == -ENOENT ? 0 : kmr_ctl_fail(err, "%s", error);
+    if (!primitive) {
+        return 0;
     }
-    if (resource.active) {
-        return kmr_ctl_fail(-EBUSY,
-                            "%s is still active; run: kemarictl stop %s", vm,
-                            vm);
+    xmlNode **all =
+        select_for(config, with_references, kmr_ctl_cib_prop(primitive, "id"));
+
+    /* An element is freed with its parent, so all are unlinked first. */
+    for (xmlNode **each = all; *each; each++) {
+        xmlUnlinkNode(*each);
     }
-    path = expand_ids(with_references, resource.id);
-    return kmr_ctl_cib_delete(path);
+    for (xmlNode **each = all; *each; each++) {
+        xmlFreeNode(*each);
+    }
+    return 0;
 }
