@@ -54,7 +54,6 @@ kemari_core_sources = \
 	kemarid/core/rebalance.c kemarid/core/rebalance.h \
 	kemarid/core/release.c kemarid/core/release.h \
 	kemarid/core/ownership_record.c kemarid/core/ownership_record.h \
-	kemarid/core/renamed_host.c kemarid/core/renamed_host.h \
 	kemarid/core/replica.c kemarid/core/replica.h \
 	kemarid/core/replica_boot.c kemarid/core/replica_boot.h \
 	kemarid/core/replica_lifecycle.c kemarid/core/replica_lifecycle.h \

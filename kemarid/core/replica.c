@@ -13,7 +13,6 @@
 
 #define X(name, text) text,
 KMR_TEXT_OF(kmr_images_text, kmr_images, KMR_IMAGE_STATES(X))
-KMR_TEXT_OF(kmr_change_text, kmr_change, KMR_CHANGES(X))
 KMR_TEXT_OF(kmr_store_op_text, kmr_store_op, KMR_STORE_OPS(X))
 #undef X
 #define X(name, overwrite, text) text,
@@ -27,13 +26,6 @@ bool kmr_relation_allows_copy(enum kmr_relation relation)
 #undef X
 
     return allows[relation];
-}
-
-const char *kmr_replica_relation_text(const struct kmr_replica *replica,
-                                      enum kmr_relation relation)
-{
-    return relation == KMR_RELATION_CHANGED ? kmr_change_text(replica->change)
-                                            : kmr_relation_text(relation);
 }
 
 uint64_t kmr_replica_id(const char *uuid)

@@ -254,12 +254,6 @@ struct kmr_wait kmr_wait_reason_format(const struct kmr_pair *pair,
         break;
     case KMR_BLOCKER_CHANGED:
     case KMR_BLOCKER_EMPTY:
-        if (pair->disks.replica.change != KMR_CHANGE_UNEXPLAINED) {
-            append(ret_text, "this node's replica ",
-                   kmr_change_text(pair->disks.replica.change));
-            break; /* No choice of a replica would help. */
-        }
-        [[fallthrough]];
     case KMR_BLOCKER_OUTDATED:
     case KMR_BLOCKER_OTHER_VM:
     case KMR_BLOCKER_CONFLICT:
