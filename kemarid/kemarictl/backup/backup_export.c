@@ -140,7 +140,7 @@ kmr_err kmr_ctl_backup_export(const char *store, const char *name,
     g_autofree char *path = g_build_filename(store, name, NULL);
     g_autofree char *nbdfuse = g_find_program_in_path("nbdfuse");
     g_autoptr(GArray) disks = g_array_new(false, false, sizeof(struct disk));
-    int err;
+    int err = 0;
 
     if (!nbdfuse) {
         return kmr_ctl_fail(-ENOENT, "--run needs nbdfuse; install the package "

@@ -97,7 +97,7 @@ static kmr_err read_vm(const struct kmr_ctl_vm *vm, struct kmr_domxml **ret_dom)
 kmr_err kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm)
 {
     struct kmr_domxml *dom = NULL;
-    int err;
+    int err = 0;
 
     if (vm->definition->storage == KMR_CTL_STORAGE_RESERVED) {
         return kmr_ctl_fail(-ENOTSUP,
