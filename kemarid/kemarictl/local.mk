@@ -68,6 +68,7 @@ kemarictl_SOURCES = \
 	%D%/vm/placeholder.c %D%/vm/placeholder.h \
 	%D%/vm/protection.c %D%/vm/protection.h \
 	%D%/vm/records.c %D%/vm/records.h \
+	%D%/vm/schedule.c %D%/vm/schedule.h \
 	%D%/vm/scheduler.c %D%/vm/scheduler.h \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
 	%D%/vm/task.c %D%/vm/task.h \
@@ -78,6 +79,8 @@ kemarictl_SOURCES = \
 	%D%/vm/virtual_domain.c %D%/vm/virtual_domain.h \
 	%D%/vm/vm.c %D%/vm/vm.h \
 	%D%/vm/vm_resource.c %D%/vm/vm_resource.h \
+	%D%/run/approval.c %D%/run/approval.h \
+	%D%/run/consent.c %D%/run/consent.h \
 	%D%/run/operation.c %D%/run/operation.h \
 	%D%/define/check.c %D%/define/check.h \
 	%D%/define/checksum.c %D%/define/checksum.h \
@@ -121,7 +124,16 @@ kemarictl_SOURCES = \
 	%D%/monitor/status.c \
 	%D%/monitor/streams.c \
 	%D%/monitor/summary.c %D%/monitor/summary.h \
+	%D%/guard/boot_hosts.c %D%/guard/boot_hosts.h \
+	%D%/guard/cib_change.c %D%/guard/cib_change.h \
+	%D%/guard/evidence.c %D%/guard/evidence.h \
+	%D%/guard/forecast.c %D%/guard/forecast.h \
+	%D%/guard/judge.c %D%/guard/judge.h \
 	%D%/guard/plan.c %D%/guard/plan.h \
+	%D%/guard/preview.c %D%/guard/preview.h \
+	%D%/guard/rule_boot.c %D%/guard/rule_bystanders.c \
+	%D%/guard/rule_data.c %D%/guard/rule_move.c \
+	%D%/guard/rule_nodes.c %D%/guard/rule_unique.c %D%/guard/unique.h \
 	%D%/doctor/bond.c %D%/doctor/bond.h \
 	%D%/doctor/condition.c %D%/doctor/condition.h \
 	%D%/doctor/condition_table.c %D%/doctor/condition_table.h \

@@ -12,6 +12,7 @@
 
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/reading.h"
 #include "kemarictl/util/terminal.h"
@@ -40,6 +41,9 @@ static int run(const struct kmr_ctl_args *args)
     if (!command->unprivileged && geteuid() != 0) {
         return kmr_ctl_error_exit_status(
             "permission denied: only root may run this command");
+    }
+    if (command->group == KMR_CTL_GROUP_INTERNAL || !command->declares) {
+        kmr_ctl_effect_exempt();
     }
     return command->main ? command->main(args) : kmr_ctl_operation_main(args);
 }

@@ -13,7 +13,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/cib_intent.h"
 #include "kemarictl/vm/cib_rule.h"
-#include "kemarictl/vm/consequences.h"
+#include "kemarictl/guard/judge.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/on_poweroff.h"
 #include "kemarictl/vm/vm_resource.h"
@@ -21,8 +21,10 @@
 #define QUERY_TIMEOUT_MS 20000u
 
 /* Like `kemarictl stop`, a shutdown must not stop other resources. */
-static bool stays_off(const xmlNode *primitive)
+static bool stays_off(struct kmr_ctl_cluster *cluster, const char *vm,
+                      const xmlNode *primitive)
 {
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
         kmr_ctl_definition_of_primitive(primitive);
 
@@ -30,8 +32,9 @@ static bool stays_off(const xmlNode *primitive)
         !kmr_ctl_on_poweroff_stays_off(definition->domain->root)) {
         return false;
     }
-    if (QUIETLY(kmr_ctl_consequences_check_stop(
-            kmr_ctl_cib_prop(primitive, "id"))) == -EBUSY) {
+    KMR_CTL_PLAN(&plan, KMR_CTL_STOP, .vm = vm);
+    QUIETLY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_STATUS));
+    if (QUIETLY(kmr_ctl_judge_plan(cluster, &plan, true, NULL)) == -EBUSY) {
         fputs("the guest does not stay off, because other resources depend on "
               "it\n",
               stderr);
@@ -67,7 +70,7 @@ static const char *decide(const struct kmr_ctl_cluster *cluster, const char *vm,
     if (end != KMR_END_NONE || kmr_ctl_intent_shutdown_time(node) > 0) {
         return "none";
     }
-    if (!shut_down || reboots || !stays_off(primitive)) {
+    if (!shut_down || reboots || !stays_off(&live, vm, primitive)) {
         return "boot";
     }
     if (KMR_CTL_CLUSTER_CHANGE(&live, kmr_ctl_vm_resource_enable, vm, false) !=

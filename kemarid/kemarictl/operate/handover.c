@@ -11,46 +11,49 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
 /* A longer downtime indicates that the clocks of the nodes differ. */
 #define PLAUSIBLE_DOWNTIME_S 60
 
-/* A real move is checked at the last moment, by kmr_ctl_vm_move(). */
-static kmr_err check(struct kmr_ctl_operation *op)
+/* A real request gets the same answer from kemarid. */
+static kmr_err ask_kemarid(const struct kmr_ctl_operation *op)
 {
-    int err = 0;
+    return kmr_ctl_client_call(KMR_ARGV("check-move", op->vm.name,
+                                        op->args->command->name),
+                               KMR_CTL_CLIENT_WAIT_MS, NULL);
+}
 
-    if (op->dry_run &&
-        !(err = kmr_ctl_client_call(KMR_ARGV("check-move", op->vm.name,
-                                             op->args->command->name),
-                                    KMR_CTL_CLIENT_WAIT_MS, NULL)) &&
-        !(err = kmr_ctl_consequences_check_handover(op->vm.name))) {
-        printf("Plan: %s moves from %s to %s.\n", op->vm.name, op->vm.primary,
-               op->vm.standby);
-        if (*op->vm.pair->network.reason) {
-            printf("WARNING: %s\n", op->vm.pair->network.reason);
-        }
+static kmr_err check_handover(struct kmr_ctl_operation *op)
+{
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_MOVE, .vm = op->vm.name, .asked = true);
+    return ask_kemarid(op);
+}
+
+static kmr_err check_takeover(struct kmr_ctl_operation *op)
+{
+    const char *fault = op->vm.pair->network.reason;
+
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_MOVE, .vm = op->vm.name, .urgent = true);
+    if (*fault) {
+        kmr_ctl_plan_note(&op->plan, "WARNING: %s", fault);
     }
-    return err;
+    return ask_kemarid(op);
 }
 
 static kmr_err move(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
     g_autofree char *from = g_strdup(vm->primary);
-    int err = kmr_ctl_vm_move(vm, op->args->command->name);
 
-    if (!err) {
-        printf("%s has moved from %s to %s\n", vm->name, from, vm->primary);
-    }
-    if (!err && !vm->is_protected) {
+    TRY(kmr_ctl_vm_move(vm, op->args->command->name));
+    printf("%s has moved from %s to %s\n", vm->name, from, vm->primary);
+    if (!vm->is_protected) {
         printf("To wait for its standby, run: kemarictl protect %s\n",
                vm->name);
     }
-    return err;
+    return 0;
 }
 
 KMR_CTL_COMMAND(handover) = {
@@ -62,7 +65,9 @@ KMR_CTL_COMMAND(handover) = {
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
     .moves_guests = true,
-    .check = check,
+    .declares = true,
+    .destructive = true, /* The standby's replica may be known to differ. */
+    .check = check_handover,
     .run = move,
 };
 
@@ -74,7 +79,8 @@ KMR_CTL_COMMAND(takeover) = {
     .summary = "Make the standby take over, if that is safe (failover)",
     .lock = KMR_CTL_LOCK_NONE,
     .moves_guests = true,
-    .check = check,
+    .declares = true,
+    .check = check_takeover,
     .run = move,
 };
 
@@ -110,38 +116,38 @@ static double handover_downtime_s(const char *vm)
     return seconds;
 }
 
-/* A test must cost neither connections nor the VM's protection. */
-static kmr_err refuse_harm(const struct kmr_ctl_vm *vm)
+/* A test must not cost the VM's protection. */
+static kmr_err plan_drill(const struct kmr_ctl_operation *op,
+                          struct kmr_ctl_plan *plan)
 {
-    return !kmr_ctl_pair_status_network_is(vm->pair, "host-only")
-               ? kmr_ctl_protection_check_memory(vm, vm->primary)
-               : kmr_ctl_fail(
-                     -ENETDOWN,
-                     "%s; to move it anyway, run: kemarictl handover %s",
-                     vm->pair->network.reason, vm->name);
+    TRY(kmr_ctl_protection_check_memory(&op->vm, op->vm.primary));
+    KMR_CTL_PLAN(plan, KMR_CTL_MOVE, .vm = op->vm.name);
+    return ask_kemarid(op);
 }
 
+/* A real drill first waits for a standby, and only then has a plan. */
 static kmr_err check_drill(struct kmr_ctl_operation *op)
 {
-    int err = refuse_harm(&op->vm);
-
-    return err ? err : check(op);
+    return op->dry_run
+               ? plan_drill(op, &op->plan)
+               : kmr_ctl_protection_check_memory(&op->vm, op->vm.primary);
 }
 
 static kmr_err drill(struct kmr_ctl_operation *op)
 {
-    double seconds;
-    int err;
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
 
     /* A forgotten drill must not move the guest hours later. */
     signal(SIGHUP, SIG_DFL);
     /* What happens during the first wait is not part of the test. */
     TRY(kmr_ctl_protection_wait(&op->vm));
     TRY(kmr_ctl_operation_watch_guests(op));
-    TRY(refuse_harm(&op->vm));
+    TRY(plan_drill(op, &plan));
+    TRY(kmr_ctl_operation_amend(op, &plan));
     TRY(kmr_ctl_vm_move(&op->vm, "handover"));
-    err = kmr_ctl_protection_wait(&op->vm);
-    seconds = handover_downtime_s(op->vm.name);
+    int err = kmr_ctl_protection_wait(&op->vm);
+    double seconds = handover_downtime_s(op->vm.name);
+
     if (seconds >= 0 && seconds < PLAUSIBLE_DOWNTIME_S) {
         printf("The guest was paused for %.0f ms.\n", seconds * 1e3);
     }
@@ -156,6 +162,7 @@ KMR_CTL_COMMAND(drill) = {
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
     .moves_guests = true,
+    .declares = true,
     .check = check_drill,
     .run = drill,
 };

@@ -3,28 +3,19 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "common/clock.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/define/create.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/changed_replica.h"
-#include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/pair_status.h"
 
 #define FORCE_TIMEOUT_MS 600000u
-
-static kmr_err check_cluster(const struct kmr_ctl_vm *vm)
-{
-    return kmr_ctl_precondition_require(vm->has_resource
-                                            ? KMR_CTL_OCCASION_START
-                                            : KMR_CTL_OCCASION_FIRST_START,
-                                        vm->name,
-                                        vm->definition->storage ==
-                                            KMR_CTL_STORAGE_SHARED);
-}
+#define USUAL_STOP_MS 5000u /* A longer wait is explained. */
 
 static kmr_err check_start(struct kmr_ctl_operation *op)
 {
@@ -41,14 +32,16 @@ static kmr_err check_start(struct kmr_ctl_operation *op)
         TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE));
     }
     if (!vm->resource.running) {
-        TRY(kmr_ctl_site_record_check_boot(&vm->cluster, vm->name));
-        TRY(check_cluster(vm));
         TRY(kmr_ctl_changed_replica_check(vm));
     }
-    printf("Plan: %s %s.\n", vm->name,
-           !vm->has_resource      ? "gets a promotable resource, and boots"
-           : vm->resource.running ? "keeps running"
-                                  : "boots");
+    if (!vm->has_resource) {
+        kmr_ctl_plan_summarize(&op->plan,
+                               "%s gets a promotable resource, and boots.",
+                               vm->name);
+    }
+    /* An interrupted `define --start` has yet to create the other replicas. */
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_BOOT, .vm = vm->name,
+                 .node = op->resuming ? vm->definition->origin : NULL);
     return 0;
 }
 
@@ -89,6 +82,7 @@ KMR_CTL_COMMAND(start) = {
     .needs = KMR_CTL_NEEDS_DEFINITION,
     .finishes = KMR_CTL_UNFINISHED_CREATE,
     .tolerates = KMR_CTL_UNFINISHED_DEVICE,
+    .declares = true,
     .check = check_start,
     .run = start,
 };
@@ -117,44 +111,56 @@ static kmr_err load_unlocked(struct kmr_ctl_operation *op)
         (vm->unfinished.kind & ~op->args->command->tolerates)) {
         return kmr_ctl_operation_refuse(op);
     }
-    return vm->status->quorate
-               ? 0
-               : kmr_ctl_fail(-ENOLINK,
-                              "this node has no quorum; start more nodes, "
-                              "and try again");
+    if (!vm->status->quorate) {
+        return kmr_ctl_fail(
+            -ENOLINK,
+            "this node has no quorum; start more nodes, and try again");
+    }
+    return 0;
 }
 
 static kmr_err check_stop(struct kmr_ctl_operation *op)
 {
-    const struct kmr_ctl_vm *vm = &op->vm;
-    g_autofree char *victims = NULL;
+    struct kmr_ctl_vm *vm = &op->vm;
 
-    TRY(is_forced(op) ? load_unlocked(op) : 0);
-    TRY(kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_RESOURCE));
-    if (vm->resource.enabled &&
-        CATCH(&victims, kmr_ctl_consequences_check_stop(vm->resource.id)) ==
-            -EBUSY) {
-        return kmr_ctl_fail(
-            -EBUSY,
-            "other resources depend on %s; to stop them too, run: pcs "
-            "resource disable %s --wait%s",
-            vm->name, vm->resource.id, victims);
+    if (is_forced(op)) {
+        TRY(load_unlocked(op));
     }
-    if (is_forced(op) && vm->primary[0]) {
-        printf("Plan: %s is killed on %s, loses its unsaved data, and stays "
-               "off.\n",
-               vm->name, vm->primary);
-        return 0;
-    }
-    printf("Plan: %s %s.\n", vm->name,
-           vm->resource.active ? "shuts down, and stays off" : "stays off");
-    if (vm->primary[0]) {
-        printf("It is killed if it still runs after %u s, or at once by: "
-               "kemarictl stop %s --force\n",
-               kmr_ctl_boot_time_shutdown_s(vm->cluster.config, vm->name),
-               vm->name);
+    TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE));
+    KMR_CTL_PLAN(&op->plan, is_forced(op) ? KMR_CTL_KILL : KMR_CTL_STOP,
+                 .vm = vm->name);
+    if (!is_forced(op) && vm->primary[0]) {
+        kmr_ctl_plan_note(
+            &op->plan,
+            "It is killed if it still runs after %u s, or at once by: "
+            "kemarictl stop %s --force",
+            kmr_ctl_boot_time_shutdown_s(vm->cluster.config, vm->name),
+            vm->name);
     }
     return 0;
+}
+
+/* Kills the guest if it runs, and returns what the stop waits for, or NULL. */
+static const char *kill_guest(struct kmr_ctl_vm *vm, const char *node)
+{
+    char *refusal = NULL;
+
+    if (QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 && vm->primary[0] &&
+        !vm->pair->stale) {
+        CATCH(&refusal, kmr_ctl_vm_ask_primary(vm, "destroy"));
+        return refusal ? kmr_ctl_keep(refusal, g_free) : "forced off";
+    }
+    if (kmr_ctl_pair_status_has_stuck_qemu(vm->pair)) {
+        return kmr_ctl_text("waiting for its QEMU to exit: %s",
+                            vm->pair->reason);
+    }
+    if (!vm->resource.active || !vm->resource.managed) {
+        return NULL;
+    }
+    return kmr_ctl_text("waiting for Pacemaker to finish the stop; if the "
+                        "storage hangs%s%s, that lasts until it returns, or "
+                        "until the node is fenced",
+                        *node ? " on " : "", node);
 }
 
 /*
@@ -164,43 +170,36 @@ static kmr_err check_stop(struct kmr_ctl_operation *op)
 static kmr_err force_off(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = FORCE_TIMEOUT_MS };
-    int err = kmr_ctl_vm_enable(vm, false);
+    const char *node = kmr_ctl_text("%s", vm->primary);
+    uint64_t patience_ms = kmr_now_ms() + USUAL_STOP_MS;
 
-    while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_vm_update_resource(vm))) {
-        g_autofree char *refusal = NULL;
+    TRY(kmr_ctl_vm_enable(vm, false));
+    while (kmr_ctl_wait_next(&wait)) {
+        KMR_CTL_SCRATCH_SCOPE;
 
+        TRY(kmr_ctl_vm_update_resource(vm));
         /* Without the lock, another command may enable the resource again. */
         if (vm->resource.enabled) {
             return kmr_ctl_fail(-EBUSY, "%s was started again meanwhile",
                                 vm->name);
         }
-        if (QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 && vm->primary[0] &&
-            !vm->pair->stale) {
-            CATCH(&refusal, kmr_ctl_vm_ask_primary(vm, "destroy"));
-            kmr_ctl_wait_progress(&wait, "%s: %s", vm->name,
-                                  refusal ? refusal : "forced off");
-        } else if (kmr_ctl_pair_status_has_stuck_qemu(vm->pair)) {
-            kmr_ctl_wait_progress(&wait, "%s: waiting for its QEMU to exit: %s",
-                                  vm->name, vm->pair->reason);
-        } else if (!vm->resource.active || !vm->resource.managed) {
+        const char *progress = kill_guest(vm, node);
+
+        if (!progress) {
             break;
         }
-    }
-    if (err) {
-        return err;
+        if (vm->primary[0] || kmr_now_ms() >= patience_ms) {
+            kmr_ctl_wait_progress(&wait, "%s: %s", vm->name, progress);
+        }
     }
     return kmr_ctl_vm_wait_stopped(vm);
 }
 
 static kmr_err stop(struct kmr_ctl_operation *op)
 {
-    int err = is_forced(op) ? force_off(&op->vm) : kmr_ctl_vm_stop(&op->vm);
-
-    if (!err) {
-        printf("%s is stopped\n", op->vm.name);
-    }
-    return err;
+    TRY(is_forced(op) ? force_off(&op->vm) : kmr_ctl_vm_stop(&op->vm));
+    printf("%s is stopped\n", op->vm.name);
+    return 0;
 }
 
 static const struct kmr_ctl_option stop_options[] = {
@@ -219,6 +218,8 @@ KMR_CTL_COMMAND(stop) = {
     /* A transfer may have the guest's only memory in a paused QEMU. */
     .tolerates = (KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER) |
                  KMR_CTL_UNFINISHED_RENAME,
+    .declares = true,
+    .destructive = true, /* A QEMU may have the only copy of a disk. */
     .parse = parse_stop,
     .check = check_stop,
     .run = stop,
@@ -226,8 +227,7 @@ KMR_CTL_COMMAND(stop) = {
 
 static kmr_err check_reset(struct kmr_ctl_operation *op)
 {
-    printf("Plan: %s is reset on %s, and loses its unsaved data.\n",
-           op->vm.name, op->vm.primary);
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_RESET, .vm = op->vm.name);
     return 0;
 }
 
@@ -238,13 +238,11 @@ static kmr_err check_reset(struct kmr_ctl_operation *op)
 static kmr_err reset(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_vm_ask_primary(vm, "reset");
 
-    if (!err) {
-        printf("%s was reset, and is booting on %s\n", vm->name, vm->primary);
-    }
-    return kmr_ctl_error_prefix(err, "cannot reset %s on %s: ", vm->name,
-                                vm->primary);
+    TRY(kmr_ctl_error_prefix(kmr_ctl_vm_ask_primary(vm, "reset"),
+                             "cannot reset %s on %s: ", vm->name, vm->primary));
+    printf("%s was reset, and is booting on %s\n", vm->name, vm->primary);
+    return 0;
 }
 
 KMR_CTL_COMMAND(reset) = {
@@ -254,6 +252,7 @@ KMR_CTL_COMMAND(reset) = {
     .summary = "Reset a hung guest, which loses its unsaved data",
     .lock = KMR_CTL_LOCK_NONE, /* A backup may hold the lock for hours. */
     .needs = KMR_CTL_NEEDS_GUEST,
+    .declares = true,
     .check = check_reset,
     .run = reset,
 };

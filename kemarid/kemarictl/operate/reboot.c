@@ -52,11 +52,10 @@ static kmr_err check(struct kmr_ctl_operation *op)
     }
     reboot->shutdown_s =
         kmr_ctl_boot_time_shutdown_s(vm->cluster.config, vm->name);
-    printf("Plan: %s shuts down, and boots on %s with its present "
-           "definition.\n",
-           vm->name, vm->primary);
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_RESTART, .vm = vm->name);
     if (vm->resource.clone[0]) {
-        puts("It is unprotected until its new standby is in sync.");
+        kmr_ctl_plan_note(
+            &op->plan, "It is unprotected until its new standby is in sync.");
     }
     return 0;
 }
@@ -85,15 +84,10 @@ static kmr_err ask_guest(struct reboot *reboot, const struct kmr_ctl_vm *vm)
 static kmr_err follow(struct reboot *reboot, const struct kmr_ctl_vm *vm,
                       json_t *guests)
 {
-    g_autofree char *error = NULL;
-    int err;
-
     if (strcmp(vm->instance, reboot->instance) == 0) {
         return 0;
     }
-    if ((err = CATCH(&error, kmr_ctl_uptime_check(guests)))) {
-        return err == -ESRCH ? err : kmr_ctl_fail(err, "%s", error);
-    }
+    TRY(kmr_ctl_uptime_check(guests));
     if (vm->instance[0]) {
         g_strlcpy(reboot->instance, vm->instance, sizeof(reboot->instance));
         g_clear_pointer(&reboot->domain, g_free);
@@ -108,14 +102,15 @@ static kmr_err shut_down(struct reboot *reboot, struct kmr_ctl_vm *vm,
     struct kmr_ctl_wait wait = { .timeout_ms = reboot->shutdown_s * 1000 };
     g_autofree char *failure = NULL;
     uint64_t due_ms = 0;
-    int err;
 
     g_strlcpy(reboot->instance, vm->instance, sizeof(reboot->instance));
     while (kmr_ctl_wait_next(&wait)) {
         if (QUIETLY(kmr_ctl_vm_refresh(vm)) != 0) {
             continue;
         }
-        if ((err = follow(reboot, vm, guests))) {
+        int err = follow(reboot, vm, guests);
+
+        if (err) {
             return err == -ESRCH ? 0 : err;
         }
         if (is_running(vm) && kmr_now_ms() >= due_ms) {
@@ -171,25 +166,25 @@ static kmr_err run(struct kmr_ctl_operation *op)
     struct reboot *reboot = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
     json_auto_t *guests = NULL;
-    int err;
 
+    TRY(kmr_ctl_effect_begin(KMR_CTL_RESTART, vm->name));
     printf("%s: shutting down\n", vm->name);
     TRY(kmr_ctl_uptime_begin(vm->name, &guests));
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_on_poweroff_request_reboot,
                                vm->name));
     TRY(shut_down(reboot, vm, guests));
     printf("%s: booting\n", vm->name);
-    err = await_boot(vm, reboot->instance);
+    int err = await_boot(vm, reboot->instance);
+
     /* The request is still there if the guest has ended in another way. */
     kmr_ctl_on_poweroff_take_reboot(&vm->cluster, vm->name);
-    if (!err) {
-        printf("%s runs on %s\n", vm->name, vm->primary);
-    }
-    if (!err && vm->resource.clone[0] && !vm->is_protected) {
+    TRY(err);
+    printf("%s runs on %s\n", vm->name, vm->primary);
+    if (vm->resource.clone[0] && !vm->is_protected) {
         printf("To wait for its standby, run: kemarictl protect %s\n",
                vm->name);
     }
-    return err;
+    return 0;
 }
 
 static void clear(void *state)
@@ -206,6 +201,8 @@ KMR_CTL_COMMAND(reboot) = {
     .summary = "Shut a guest down, and boot it with its present definition",
     .needs = KMR_CTL_NEEDS_GUEST | KMR_CTL_NEEDS_RESOURCE |
              KMR_CTL_NEEDS_DEFINITION,
+    .declares = true,
+    .destructive = true, /* A QEMU may have the only copy of a disk. */
     .state_size = sizeof(struct reboot),
     .check = check,
     .run = run,

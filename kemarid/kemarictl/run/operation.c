@@ -7,7 +7,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "core/text.h"
+#include "kemarictl/run/approval.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/cleanup.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
@@ -79,6 +82,7 @@ kmr_err kmr_ctl_operation_lock(struct kmr_ctl_operation *op)
     struct kmr_ctl_unfinished *unfinished = &op->vm.unfinished;
 
     TRY(take_lock(op, op->vm.name));
+    op->loaded_ms = kmr_now_ms();
     TRY(kmr_ctl_vm_load(&op->vm));
     unfinished->running &= !op->lock;
     if (unfinished->running ||
@@ -97,6 +101,7 @@ static kmr_err prepare(struct kmr_ctl_operation *op)
 {
     const char *name = op->vm.name;
 
+    op->loaded_ms = kmr_now_ms();
     if (!name) {
         return op->locking == KMR_CTL_LOCK_CLUSTER ? take_lock(op, CLUSTER_LOCK)
                                                    : 0;
@@ -197,6 +202,50 @@ static kmr_err check_node(struct kmr_ctl_operation *op)
                           : 0;
 }
 
+static enum kmr_ctl_occasion occasion_of(const struct kmr_ctl_operation *op)
+{
+    const struct kmr_ctl_plan *plan = &op->plan;
+    const struct kmr_ctl_vm *vm = &op->vm;
+
+    if (op->occasion || !vm->name) {
+        return op->occasion;
+    }
+    if (kmr_ctl_plan_find(plan, KMR_CTL_RESTART, vm->name)) {
+        return KMR_CTL_OCCASION_BOOT;
+    }
+    if (!kmr_ctl_plan_find(plan, KMR_CTL_BOOT, vm->name) ||
+        (vm->resource.running &&
+         !kmr_ctl_plan_find(plan, KMR_CTL_STOPS, vm->name))) {
+        return 0;
+    }
+    return vm->has_resource ? KMR_CTL_OCCASION_START
+                            : KMR_CTL_OCCASION_FIRST_START;
+}
+
+/* The guard cannot ask the doctor, because the doctor asks the guard. */
+static kmr_err check_preconditions(const struct kmr_ctl_operation *op)
+{
+    const struct kmr_ctl_definition *definition = op->vm.definition;
+    enum kmr_ctl_occasion occasion = occasion_of(op);
+    bool shared = op->shared || (!op->occasion && definition &&
+                                 definition->storage == KMR_CTL_STORAGE_SHARED);
+
+    return occasion
+               ? kmr_ctl_precondition_require(occasion, op->vm.name, shared)
+               : 0;
+}
+
+kmr_err kmr_ctl_operation_amend(struct kmr_ctl_operation *op,
+                                const struct kmr_ctl_plan *more)
+{
+    op->loaded_ms = 0;
+    TRY(kmr_ctl_approval_get(op, more));
+    KMR_INFO_EACH(effect, more->effects) {
+        kmr_ctl_plan_add(&op->plan, effect);
+    }
+    return 0;
+}
+
 static kmr_err forget(struct kmr_ctl_operation *op)
 {
     kmr_ctl_undo_space_free(op->vm.name);
@@ -224,13 +273,11 @@ kmr_err kmr_ctl_operation_watch_guests(struct kmr_ctl_operation *op)
 static kmr_err undo(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_command *command = op->args->command;
-    int err;
 
     fprintf(stderr, "%s\nUndoing the %s of %s\n", kmr_ctl_last_error(),
             command->name, op->vm.name);
-    if ((err = command->undo(op))) {
-        return kmr_ctl_error_prefix(err, "the undo has failed: ");
-    }
+    kmr_ctl_approval_allow_undo(op);
+    TRY(kmr_ctl_error_prefix(command->undo(op), "the undo has failed: "));
     op->unfinished = false;
     return kmr_ctl_fail(-ECANCELED, "the %s of %s has failed, and was undone",
                         command->name, op->vm.name);
@@ -260,8 +307,11 @@ static kmr_err apply(struct kmr_ctl_operation *op)
     struct kmr_ctl_unfinished *record = &op->record;
     int err;
 
-    if (command->moves_guests && (err = kmr_ctl_operation_watch_guests(op))) {
-        return err;
+    if (command->declares) {
+        kmr_ctl_approval_open_gate(op);
+    }
+    if (command->moves_guests) {
+        TRY(kmr_ctl_operation_watch_guests(op));
     }
     if (record->kind) {
         g_strlcpy(record->vm, op->vm.name, sizeof(record->vm));
@@ -293,9 +343,22 @@ static kmr_err apply(struct kmr_ctl_operation *op)
 
 static int exit_status(int err)
 {
-    return err == 0           ? KMR_CTL_SUCCESS
-           : err == -ENOTCONN ? KMR_CTL_NO_KEMARID
-                              : KMR_CTL_FAILED;
+    switch (err) {
+    case 0:
+        return KMR_CTL_SUCCESS;
+    case -ENOTCONN:
+        return KMR_CTL_NO_KEMARID;
+    default:
+        return KMR_CTL_FAILED;
+    }
+}
+
+static kmr_err make_plan(struct kmr_ctl_operation *op)
+{
+    TRY(prepare(op));
+    TRY(call(op->args->command->check, op));
+    TRY(check_node(op));
+    return check_preconditions(op);
 }
 
 /* Returns the exit status. */
@@ -309,9 +372,13 @@ static int run_phases(struct kmr_ctl_operation *op)
     }
     signal(SIGHUP, SIG_IGN);
     signal(SIGPIPE, SIG_IGN);
-    if ((err = prepare(op)) || (err = call(command->check, op)) ||
-        (err = check_node(op))) {
+    err = make_plan(op);
+    if (err) {
         return exit_status(err);
+    }
+    err = kmr_ctl_approval_get(op, &op->plan);
+    if (err) {
+        return err == -ENOKEY ? KMR_CTL_USAGE : exit_status(err);
     }
     if (command->destructive && check_consent(op) != 0) {
         return KMR_CTL_USAGE;
@@ -320,12 +387,14 @@ static int run_phases(struct kmr_ctl_operation *op)
         puts("This was a dry run, which has changed nothing.");
         return KMR_CTL_SUCCESS;
     }
-    kmr_ctl_command_log_begin(op->args, op->vm.name);
+    kmr_ctl_command_log_begin(op->args, op->vm.name,
+                              kmr_ctl_approval_headline(op));
     return exit_status(apply(op));
 }
 
 static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
 {
+    KMR_CTL_SCRATCH_SCOPE;
     const struct kmr_ctl_command *command = args->command;
     g_autofree char *line = kmr_ctl_command_line(args), *error = NULL;
     g_autofree void *state = g_malloc0(command->state_size);
@@ -346,6 +415,7 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
     g_strlcpy(op.record.finish, line, sizeof(op.record.finish));
     status = CATCH(&error, run_phases(&op));
     kmr_ctl_cleanup_run();
+    kmr_ctl_approval_end(&op, status == KMR_CTL_SUCCESS);
     /* If no standby comes, another command may have to undo the change. */
     kmr_ctl_operation_unlock(&op);
     if (status == KMR_CTL_SUCCESS && op.await_protection) {
@@ -364,6 +434,7 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
     if (command->clear) {
         command->clear(state);
     }
+    kmr_ctl_plan_clear(&op.plan);
     kmr_ctl_vm_clear(&op.vm);
     kmr_ctl_interrupt_hold(false);
     *ret_halt = op.halt || status == KMR_CTL_USAGE;

@@ -10,8 +10,9 @@
  * 2. takes the lock, and loads the view of the VM;
  * 3. refuses an unfinished operation that the command neither finishes nor
  *    tolerates, and then an unmet need;
- * 4. calls `check`, which prints the plan and changes nothing;
- * 5. ends a dry run, or one that lacks the consent to a loss of data;
+ * 4. calls `check`, which fills in the plan (guard/plan.h), and changes nothing;
+ * 5. locks all else that the plan touches, has the guard judge it, and prints
+ *    the preview. A dry run ends here, and so does one that lacks a consent;
  * 6. records the operation if it `leaves` something, and calls `run`, or
  *    `resume` if the command has that phase and finishes earlier work;
  *    after a failure that `wants_undo`, it calls `undo`;
@@ -20,10 +21,17 @@
  * 8. fails a command that `moves_guests` if its VM has stopped meanwhile, or
  *    any VM if the command names none.
  *
+ * In step 6, each function that ends or moves a guest, writes the CIB or
+ * destroys data fails unless the plan has that effect (util/effect.h). Before
+ * the first such step, and before each later stop, move or loss, the guard
+ * judges again on a new snapshot. The command need not ask for that.
+ *
  * From step 2 until it unlocks, a lost terminal has no effect. Any other signal
  * is like a crash, so each step of `run` must be repeatable.
  */
 
+#include "kemarictl/doctor/precondition.h"
+#include "kemarictl/guard/plan.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/vm.h"
@@ -39,7 +47,14 @@ struct kmr_ctl_operation {
     enum kmr_ctl_locking locking;
 
     /* `check` may set these. */
-    bool accepted;   /* The user consents to the losses. */
+    struct kmr_ctl_plan plan;
+    /* The preconditions to require. A BOOT or a RESTART implies its own. */
+    enum kmr_ctl_occasion occasion;
+    bool shared; /* For those, the disks are shared, whatever is defined. */
+    /* With this verb, "VERB VM now?" on a terminal can give any consent. */
+    const char *question;
+    void (*idle)(void *op); /* is called each second during that; optional */
+    bool accepted;          /* TEMPORARY: The user consents to the losses. */
     bool needs_node; /* The guest can run only on this node (drained.h). */
     struct kmr_ctl_unfinished record; /* `finish` is this command line. */
 
@@ -49,9 +64,11 @@ struct kmr_ctl_operation {
     bool wants_undo;       /* The failure is followed by the phase `undo`. */
     bool halt;             /* With --all, no further VM is put at risk. */
 
-    struct kmr_ctl_lock *lock; /* private */
-    GString *losses;           /* private */
-    json_t *guests;            /* private */
+    struct kmr_ctl_lock *lock;         /* private */
+    struct kmr_ctl_approval *approval; /* private */
+    uint64_t loaded_ms, judged_ms;     /* private */
+    GString *losses;                   /* private */
+    json_t *guests;                    /* private */
 };
 
 /* Runs the command, with --all once for each VM. Returns the exit status. */
@@ -61,6 +78,14 @@ int kmr_ctl_operation_main(const struct kmr_ctl_args *args);
 int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm);
 
 /*
+ * Takes further effects through step 5, and adds them to the plan. This is for
+ * what `run` can decide only on the way, such as the next move of a rebalance.
+ */
+kmr_err kmr_ctl_operation_amend(struct kmr_ctl_operation *op,
+                                const struct kmr_ctl_plan *more);
+
+/*
+ * TEMPORARY: Declare OVERWRITE, DELETE or GIVE_UP instead.
  * Prints one line about data that `run` will give up, and so requires
  * --accept-data-loss. That option is refused if the user has seen a preview
  * that lacked the line. So the line must not depend on the present time.
@@ -69,6 +94,7 @@ void kmr_ctl_operation_loses(struct kmr_ctl_operation *op, const char *format,
                              ...) G_GNUC_PRINTF(2, 3);
 
 /*
+ * TEMPORARY: Declare a RISK instead.
  * In a dry run, prints that the real one would ask for the command's `option`.
  * The Cockpit page makes a checkbox of each such line.
  */

@@ -55,6 +55,17 @@ static const struct kmr_ctl_option *option_at(
     return command->run && index == 0 ? &dry_run : NULL;
 }
 
+const char *kmr_ctl_command_option_help(const struct kmr_ctl_command *command,
+                                        const char *option)
+{
+    for (unsigned i = 0; option_at(command, i); i++) {
+        if (g_str_equal(option_at(command, i)->name, option)) {
+            return option_at(command, i)->help;
+        }
+    }
+    return "";
+}
+
 /* ---- Help; kemarictl.bash-completion reads the indented names ---- */
 
 static void print_synopsis(FILE *file, const struct kmr_ctl_command *command)

@@ -108,6 +108,7 @@ struct kmr_ctl_command {
     enum kmr_ctl_locking lock;
     const char *waits_for; /* a command whose lock is awaited, or NULL */
     unsigned needs;        /* of enum kmr_ctl_need */
+    bool declares;         /* TEMPORARY: Its steps need approved effects. */
     bool destructive;      /* It has the option --accept-data-loss. */
     bool moves_guests;     /* It fails if its guests do not keep running. */
     /* These three are sets of enum kmr_ctl_unfinished_kind. */
@@ -160,6 +161,10 @@ const char *kmr_ctl_command_value(const struct kmr_ctl_args *args,
  */
 int kmr_ctl_command_timeout_ms(const struct kmr_ctl_args *args,
                                const char *option, int default_ms, int max_ms);
+
+/* Returns the help of one of the command's options, or "". */
+const char *kmr_ctl_command_option_help(const struct kmr_ctl_command *command,
+                                        const char *option);
 
 /* Asks "VERB VM now?". Without a terminal, the answer is no. */
 bool kmr_ctl_command_confirm(const char *verb, const char *vm);

@@ -32,8 +32,21 @@ kmr_err kmr_ctl_effect_begin(unsigned kinds, const char *subject)
                    : decide_without_gate();
 }
 
+kmr_err kmr_ctl_effect_prepare(unsigned kinds, const char *subject)
+{
+    return current ? current->prepare(current->data, kinds, subject)
+                   : decide_without_gate();
+}
+
 kmr_err kmr_ctl_effect_begin_commit(const xmlNode *old, const xmlNode *new)
 {
     return current ? current->commit(current->data, old, new)
                    : decide_without_gate();
+}
+
+void kmr_ctl_effect_end_commit(void)
+{
+    if (current) {
+        current->committed(current->data);
+    }
 }

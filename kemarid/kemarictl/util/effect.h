@@ -36,17 +36,25 @@ enum kmr_ctl_effect_kind {
 
 /*
  * Call this before a step. It fails unless an approved effect of one of `kinds`
- * has the `subject`, which is a VM, a node or a path. If the approval is no
- * longer fresh, the guard judges again first. No view of the caller changes.
+ * has the `subject`, which is a VM, a node, a path, or NULL for any. The guard
+ * may judge that effect again first. No view of the caller changes.
  */
 kmr_err kmr_ctl_effect_begin(unsigned kinds, const char *subject);
 
-/* Does so for all that differs between two <configuration> elements. */
+/* Does the same for a step that only prepares for the effect, or renews it. */
+kmr_err kmr_ctl_effect_prepare(unsigned kinds, const char *subject);
+
+/* Begins all that differs between two <configuration> elements. */
 kmr_err kmr_ctl_effect_begin_commit(const xmlNode *old, const xmlNode *new);
+
+/* Call this once that commit has succeeded. */
+void kmr_ctl_effect_end_commit(void);
 
 struct kmr_ctl_effect_gate {
     kmr_err (*begin)(void *data, unsigned kinds, const char *subject);
+    kmr_err (*prepare)(void *data, unsigned kinds, const char *subject);
     kmr_err (*commit)(void *data, const xmlNode *old, const xmlNode *new);
+    void (*committed)(void *data);
     void *data;
 };
 

@@ -16,6 +16,7 @@
 #include "core/text.h"
 #include "hypervisor/virt.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/util/settings.h"
 
 #define LIST_TIMEOUT_MS 30000u
@@ -178,6 +179,9 @@ kmr_err kmr_ctl_program_virsh(const char *const *args, const char *input,
     g_auto(GStrv) words = join(args, KMR_ARGV(NULL));
     char **domain = find_domain(words);
 
+    if (g_strv_contains(KMR_ARGV("destroy", "shutdown"), args[0])) {
+        TRY(kmr_ctl_effect_begin(KMR_CTL_STOPS | KMR_CTL_RESTART, NULL));
+    }
     if (domain && kmr_text_is_name(*domain)) {
         char *word = NULL;
 

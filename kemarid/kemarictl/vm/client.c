@@ -12,6 +12,7 @@
 #include "common/readers.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/output.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/util/reading.h"
 
 /* Prints `text` with a final newline, unless it is NULL or empty. */
@@ -73,12 +74,45 @@ json_t *kmr_ctl_client_query(const char *command, int wait_ms,
     return out ? json_loads(out, 0, NULL) : NULL;
 }
 
+/* Takes a request that ends or moves a guest, or loses data, through the gate. */
+static kmr_err pass_gate(const char *const *request)
+{
+    static const struct {
+        const char *name;
+        const char *argument; /* Without this one, the request is harmless. */
+        unsigned kinds;
+    } harmful[] = {
+        { "destroy", NULL, KMR_CTL_KILL },
+        { "reset", NULL, KMR_CTL_RESET },
+        { "handover", NULL, KMR_CTL_MOVE },
+        { "takeover", NULL, KMR_CTL_MOVE },
+        { "discard", "--accept-data-loss", KMR_CTL_LOSES },
+        { "force-boot", "--accept-data-loss", KMR_CTL_LOSES },
+        { "verify", "repair", KMR_CTL_GIVE_UP },
+    };
+
+    /* Without the list of the risks, this only asks for them. */
+    if (g_str_equal(request[0], "force-quorum") && request[2]) {
+        return kmr_ctl_effect_begin(KMR_CTL_GIVE_UP, request[1]);
+    }
+    for (size_t i = 0; i < G_N_ELEMENTS(harmful); i++) {
+        const char *argument = harmful[i].argument;
+
+        if (g_str_equal(request[0], harmful[i].name) &&
+            (!argument || g_strv_contains(request + 2, argument))) {
+            return kmr_ctl_effect_begin(harmful[i].kinds, request[1]);
+        }
+    }
+    return 0;
+}
+
 kmr_err kmr_ctl_client_call(const char *const *request, int wait_ms,
                             json_t **ret_reply)
 {
     g_autofree char *out = NULL, *error = NULL;
     int count = 0, code;
 
+    TRY(pass_gate(request));
     while (request[count]) {
         count++;
     }

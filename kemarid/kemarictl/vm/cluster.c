@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/scratch.h"
@@ -354,6 +355,16 @@ static kmr_err require_quorum(void)
     return 0;
 }
 
+static kmr_err pass_gate(const char *old, const char *new)
+{
+    g_autoptr(xmlDoc) before = kmr_xml_parse(old, strlen(old));
+    g_autoptr(xmlDoc) after = kmr_xml_parse(new, strlen(new));
+
+    return kmr_ctl_effect_begin_commit(
+        kmr_xml_child(xmlDocGetRootElement(before), "configuration"),
+        kmr_xml_child(xmlDocGetRootElement(after), "configuration"));
+}
+
 kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster, xmlNode *config)
 {
     g_autofree char *edited = dump(config), *patch = NULL;
@@ -365,12 +376,14 @@ kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster, xmlNode *config)
     if (!strchr(patch, '<')) {
         return 0;
     }
+    TRY(pass_gate(config->doc->_private, edited));
     if (!cluster->without_quorum) {
         TRY(require_quorum());
     }
     TRY(explain(
         kmr_ctl_program_run(KMR_ARGV("cibadmin", "--patch", "--xml-pipe"),
                             patch, CHANGE_TIMEOUT_MS, NULL)));
+    kmr_ctl_effect_end_commit();
     g_free(config->doc->_private);
     config->doc->_private = g_steal_pointer(&edited);
     return kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CIB);

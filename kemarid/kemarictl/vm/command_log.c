@@ -17,6 +17,7 @@
 #define ERROR_MAX 150 /* bytes, which leaves room for the command */
 
 static bool has_begun;
+static char *headline; /* of the running command, or NULL */
 
 /* Returns the person behind sudo, su or Cockpit, or NULL. */
 static char *login_name(void)
@@ -57,7 +58,7 @@ static void record(const struct kmr_ctl_args *args, const char *vm,
     bool scheduled = !login && getenv("INVOCATION_ID") &&
                      !kmr_ctl_command_flag(args, "--forwarded");
     g_autofree char *text =
-        g_strdup_printf("%.*s%s%s ran on %s: %s%s",
+        g_strdup_printf("%.*s%s%s ran on %s: %s%s%s%s",
                         error ? (int)MIN(strcspn(error, "\n"), ERROR_MAX) : 0,
                         error ? error : "", error ? "; " : "",
                         login       ? login
@@ -66,7 +67,8 @@ static void record(const struct kmr_ctl_args *args, const char *vm,
                         g_get_host_name(), line,
                         kmr_ctl_command_flag(args, "--accept-data-loss")
                             ? " --accept-data-loss"
-                            : "");
+                            : "",
+                        headline ? ". " : "", headline ? headline : "");
 
     if (scheduled && strcmp(state, "started") == 0 &&
         (args->command->group == KMR_CTL_GROUP_BACKUP ||
@@ -78,9 +80,11 @@ static void record(const struct kmr_ctl_args *args, const char *vm,
                                 WAIT_MS, NULL));
 }
 
-void kmr_ctl_command_log_begin(const struct kmr_ctl_args *args, const char *vm)
+void kmr_ctl_command_log_begin(const struct kmr_ctl_args *args, const char *vm,
+                               const char *plan)
 {
     has_begun = true;
+    headline = g_strdup(plan);
     record(args, vm, "started", NULL);
 }
 
@@ -92,4 +96,5 @@ void kmr_ctl_command_log_end(const struct kmr_ctl_args *args, const char *vm,
         record(args, vm, error ? "failed" : "done", error);
     }
     has_begun = false;
+    g_clear_pointer(&headline, g_free);
 }

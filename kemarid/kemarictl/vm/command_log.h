@@ -9,8 +9,9 @@
 
 #include "kemarictl/util/command.h"
 
-/* Call this once the checks have passed. */
-void kmr_ctl_command_log_begin(const struct kmr_ctl_args *args, const char *vm);
+/* Call this once the checks have passed, with the optional line "Plan: ...". */
+void kmr_ctl_command_log_begin(const struct kmr_ctl_args *args, const char *vm,
+                               const char *plan);
 
 /*
  * Call this at the end, with NULL after a success. A refusal is recorded only

@@ -12,6 +12,7 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/util/interrupt.h"
 
 #define STATUS_DELAY_MS 1000u /* An earlier status may predate the request. */
@@ -25,6 +26,10 @@ kmr_err kmr_ctl_move_request(const char *name,
     g_autofree char *id = g_strconcat("id=", request->id, NULL);
     g_autofree char *to = g_strconcat("to=", request->to, NULL);
 
+    /* Without an ID, the request is for whichever QEMU is on that node. */
+    if (!request->cancel && !request->id[0]) {
+        TRY(kmr_ctl_effect_prepare(KMR_CTL_DRAIN, request->from));
+    }
     return kmr_ctl_client_call(KMR_ARGV("move", name, from, id, to,
                                         request->cancel ? "cancel=1"
                                                         : "cancel="),
@@ -128,6 +133,9 @@ kmr_err kmr_ctl_move_replace(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
     struct kmr_move_request request = { 0 };
     int err;
 
+    if (role == KMR_CTL_PRIMARY) {
+        TRY(kmr_ctl_effect_begin(KMR_CTL_MOVE, vm->name));
+    }
     g_strlcpy(request.from, qemu->node, KMR_NODE_MAX);
     g_strlcpy(request.id, qemu->instance, KMR_UUID_MAX);
     g_strlcpy(request.to, to, KMR_NODE_MAX);

@@ -11,6 +11,7 @@
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/vm/client.h"
 
 #define WAIT_MS 65000 /* kemarid gives up first. */
@@ -256,6 +257,24 @@ static kmr_err require_success(struct kmr_ctl_task_answer **answers)
     return 0;
 }
 
+static kmr_err pass_gate(const struct kmr_ctl_task *task, const json_t *request)
+{
+    const char *vm = json_string_value(json_object_get(request, "vm"));
+
+    if (task->is_harmful && !task->is_harmful(request)) {
+        return 0;
+    }
+    if (task->destroys) {
+        return kmr_ctl_effect_begin(KMR_CTL_LOSES, vm);
+    }
+    if (task->stops) {
+        return kmr_ctl_effect_begin(KMR_CTL_STOPS | KMR_CTL_RESET |
+                                        KMR_CTL_RESTART,
+                                    vm);
+    }
+    return 0;
+}
+
 kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
                                const char **nodes, bool needs_all,
                                json_t *request,
@@ -269,6 +288,7 @@ kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
         *ret_answers = NULL;
         return 0;
     }
+    TRY(pass_gate(task, request));
     if (task->since || (needs_all && !online)) {
         TRY(check_nodes(task, nodes, needs_all));
     }

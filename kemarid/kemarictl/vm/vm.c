@@ -14,7 +14,7 @@
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/consequences.h"
+#include "kemarictl/vm/schedule.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pair_status.h"
@@ -507,7 +507,9 @@ kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
             g_clear_pointer(&unplanned, g_free);
         } else if (kmr_now_ms() >= explained_ms + EXPLAIN_INTERVAL_MS) {
             g_free(unplanned);
-            unplanned = kmr_ctl_consequences_explain_no_boot(vm->resource.id);
+            unplanned =
+                g_strdup(kmr_ctl_schedule_explain_no_boot(&vm->cluster,
+                                                          vm->resource.id));
             explained_ms = kmr_now_ms();
         }
         obstacle = boot_obstacle(vm, unplanned);
@@ -586,7 +588,6 @@ kmr_err kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request)
     g_autofree char *before = g_strdup(vm->instance);
     int err = 0;
 
-    TRY(kmr_ctl_consequences_check_handover(vm->name));
     err = kmr_ctl_client_call(KMR_ARGV(request, vm->name), HANDOVER_TIMEOUT_MS,
                               NULL);
     if (err) {

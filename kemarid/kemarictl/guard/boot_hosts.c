@@ -1,0 +1,236 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Finds the hosts that have a VM's data and its files. See boot_hosts.h. */
+#include "kemarictl/guard/boot_hosts.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#include "hypervisor/bridge.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/vm/definition.h"
+#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/site_record.h"
+#include "kemarictl/vm/task.h"
+
+/* ---- The files ---- */
+
+#define PATHS(X, OPTIONAL) X(paths, TEXTS)
+KMR_CTL_TASK(missing_files, PATHS, PATHS, .name = "missing-files",
+             .since = KMR_CTL_SINCE_0_4);
+
+static kmr_err missing_files_run(const struct missing_files_request *request,
+                                 struct missing_files_reply *reply)
+{
+    KMR_INFO_EACH(path, request->paths) {
+        if (access(path, F_OK) != 0 && errno == ENOENT) {
+            KMR_CTL_APPEND(reply->paths, path);
+        }
+    }
+    return 0;
+}
+
+/* Lists the files without which libvirt does not start the domain. */
+static const char **list_files(const struct kmr_ctl_domain *domain,
+                               bool has_data)
+{
+    const char **paths = NULL;
+
+    KMR_CTL_EACH_DISK(disk, domain) {
+        /* kemarid creates the TPM's image. */
+        if (disk->is_tpm || (disk->writable && !has_data) ||
+            kmr_xml_find(disk->element, "source[@startupPolicy='optional']")) {
+            continue;
+        }
+        KMR_CTL_EACH_LAYER(layer, disk) {
+            if (layer->path) {
+                KMR_CTL_APPEND(paths, layer->path);
+            }
+        }
+    }
+    KMR_XML_EACH(file, domain->root,
+                 "os/loader[normalize-space()] | os/kernel | os/initrd | "
+                 "os/dtb | devices/*/rom/@file") {
+        KMR_CTL_APPEND(paths, kmr_ctl_xml_str(file, "."));
+    }
+    KMR_XML_EACH(link, domain->root,
+                 "devices/interface[@type='bridge']/source/@bridge | "
+                 "devices/interface[@type='direct']/source/@dev") {
+        KMR_CTL_APPEND(paths, kmr_ctl_text(KMR_SYS_NET "/%s",
+                                           kmr_ctl_xml_str(link, ".")));
+    }
+    return paths;
+}
+
+static const char *describe_lack(const char *vm, const char *path)
+{
+    if (g_str_has_prefix(path, KMR_SYS_NET "/")) {
+        return kmr_ctl_text("it has no network device %s; create it",
+                            path + strlen(KMR_SYS_NET "/"));
+    }
+    return kmr_ctl_text("it lacks %s; put that there, or run: kemarictl "
+                        "provision %s",
+                        path, vm);
+}
+
+/* A node that does not answer gets the benefit of the doubt. */
+static void ask_for_files(struct kmr_ctl_boot *boot)
+{
+    const char **nodes = kmr_ctl_boot_hosts_able(boot);
+    struct missing_files_request request = {
+        .paths = list_files(boot->domain, !boot->effect->node),
+    };
+    struct missing_files_answer **answers = NULL;
+
+    if (nodes && request.paths) {
+        QUIETLY(KMR_CTL_CALL_EACH(missing_files, nodes, &request, &answers));
+    }
+    KMR_INFO_EACH(answer, answers) {
+        if (kmr_info_count(answer->reply.paths) > 0) {
+            KMR_INFO_FIND(boot->hosts, node, answer->node)->obstacle =
+                describe_lack(boot->effect->vm, answer->reply.paths[0]);
+        }
+    }
+}
+
+/* ---- The node and its replica ---- */
+
+static const char *find_node_obstacle(const struct kmr_ctl_cluster *cluster,
+                                      const char *node)
+{
+    const xmlNode *state =
+        kmr_xml_findf(cluster->mon, "nodes/node[@name='%s']", node);
+
+    if (!kmr_info_contains(cluster->status->nodes, node) ||
+        kmr_xml_prop_is(state, "online", "false")) {
+        return "it is offline; start it, and run there: pcs cluster start";
+    }
+    if (kmr_xml_prop_is(state, "standby", "true")) {
+        return kmr_ctl_text("it is drained; run: kemarictl drain %s --cancel",
+                            node);
+    }
+    if (kmr_xml_prop_is(state, "maintenance", "true")) {
+        return kmr_ctl_text("it is in maintenance mode; run: pcs node "
+                            "unmaintenance %s",
+                            node);
+    }
+    return NULL;
+}
+
+static const char *find_data_obstacle(const struct kmr_info_pair *pair,
+                                      const char *node)
+{
+    const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
+    const struct kmr_info_replica *replica =
+        KMR_INFO_FIND(disks->replicas, node, node);
+
+    /* Before the first boot, no replica is current. */
+    if (kmr_info_count(disks->current) == 0) {
+        return NULL;
+    }
+    if (!kmr_info_contains(disks->current, node)) {
+        return "its replica is stale";
+    }
+    if (replica &&
+        (replica->changed || replica->unusable || replica->half_restored)) {
+        return replica->text;
+    }
+    return NULL;
+}
+
+/* Returns the only node on which the guest can boot, or NULL. */
+static const char *only_node(const struct kmr_ctl_effect *effect,
+                             const struct kmr_info_pair *pair)
+{
+    return effect->kind == KMR_CTL_RESTART ? pair->primary.node : effect->node;
+}
+
+static void add_host(struct kmr_ctl_boot *boot,
+                     const struct kmr_ctl_evidence *evidence, const char *node)
+{
+    const char *vm = boot->effect->vm;
+    struct kmr_ctl_boot_host host = {
+        .node = node,
+        .obstacle = find_node_obstacle(evidence->cluster, node),
+    };
+
+    /* Without a resource, the record may be that of an earlier VM. */
+    if (!boot->effect->node &&
+        kmr_ctl_vm_resource_primitive(evidence->cluster->config, vm)) {
+        const char *obstacle =
+            find_data_obstacle(kmr_ctl_evidence_pair(evidence, vm), node);
+
+        host.obstacle = obstacle ? obstacle : host.obstacle;
+    }
+    KMR_CTL_APPEND_COPY(boot->hosts, host);
+}
+
+static void add_hosts(struct kmr_ctl_boot *boot,
+                      const struct kmr_ctl_evidence *evidence)
+{
+    const char *vm = boot->effect->vm;
+    const struct kmr_info_pair *pair = kmr_ctl_evidence_pair(evidence, vm);
+    const char *only = only_node(boot->effect, pair);
+    const char **hosts = NULL;
+
+    KMR_XML_EACH(
+        name, evidence->cluster->config,
+        "nodes/node[not(@type='remote')]/@uname[not(.=//rsc_location[@resource-discovery='never']/@node)]") {
+        KMR_CTL_APPEND(hosts, kmr_ctl_xml_str(name, "."));
+    }
+    if (only) {
+        add_host(boot, evidence, only);
+        return;
+    }
+    /* kemarid prefers the node on which the guest last ran. */
+    if (kmr_info_contains(hosts, pair->owner)) {
+        add_host(boot, evidence, pair->owner);
+    }
+    KMR_INFO_EACH(node, hosts) {
+        if (!g_str_equal(node, pair->owner)) {
+            add_host(boot, evidence, node);
+        }
+    }
+}
+
+/* ---- All of it ---- */
+
+const char **kmr_ctl_boot_hosts_able(const struct kmr_ctl_boot *boot)
+{
+    const char **nodes = NULL;
+
+    KMR_INFO_EACH(host, boot->hosts) {
+        if (!host->obstacle) {
+            KMR_CTL_APPEND(nodes, host->node);
+        }
+    }
+    return nodes;
+}
+
+struct kmr_ctl_boot *kmr_ctl_boot_hosts_inspect(
+    const struct kmr_ctl_evidence *evidence,
+    const struct kmr_ctl_effect *effect)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+    const xmlNode *config = evidence->cluster->config;
+    struct kmr_ctl_boot *boot = KMR_CTL_NEW(struct kmr_ctl_boot);
+    char *obstacle = NULL;
+
+    boot->effect = effect;
+    add_hosts(boot, evidence);
+    /* A command that defines the VM provides its files, too. */
+    if (evidence->hasty ||
+        kmr_ctl_plan_find(evidence->plan, KMR_CTL_DEFINE, effect->vm)) {
+        return boot;
+    }
+    if (CATCH(&obstacle,
+              kmr_ctl_definition_get(config, effect->vm, &definition)) == 0) {
+        boot->domain = kmr_ctl_domain_copy(definition->domain);
+        ask_for_files(boot);
+    }
+    if (!obstacle && !effect->node) {
+        CATCH(&obstacle,
+              kmr_ctl_site_record_check_boot(evidence->cluster, effect->vm));
+    }
+    boot->obstacle = kmr_ctl_keep(obstacle, g_free);
+    return boot;
+}

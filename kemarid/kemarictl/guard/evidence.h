@@ -1,0 +1,66 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_GUARD_EVIDENCE_H
+#define KMR_KEMARICTL_GUARD_EVIDENCE_H
+
+/*
+ * All that the guard's rules may know. Gathering it asks the nodes and the
+ * scheduler, but changes and prints nothing. It consists of scratch values, and
+ * points into the snapshot and the plan.
+ */
+
+#include "kemarictl/disk/domain.h"
+#include "kemarictl/guard/plan.h"
+#include "kemarictl/vm/schedule.h"
+#include "kemarictl/vm/vm_resource.h"
+
+/* A node that may host a VM. */
+struct kmr_ctl_boot_host {
+    const char *node;
+    const char *obstacle; /* why it cannot boot the VM, or NULL */
+};
+
+/* What is known for a BOOT or a RESTART, unless the guest just runs on. */
+struct kmr_ctl_boot {
+    const struct kmr_ctl_effect *effect;
+    const struct kmr_ctl_domain *domain; /* the stored one, if it was read */
+    const char *obstacle;                /* one on all nodes, or NULL */
+    struct kmr_ctl_boot_host **hosts;    /* with the preferred one first */
+    const struct kmr_ctl_fate *fate; /* NULL if the scheduler was not asked */
+    const char *constraint;          /* the one that prevents it, or NULL */
+};
+
+/* A running resource that stops or moves, and would not without the plan. */
+struct kmr_ctl_upset {
+    const struct kmr_ctl_fate *fate;
+    const struct kmr_info_pair *pair; /* NULL unless it is a VM of Kemari */
+    const char *constraint;           /* the one that ends it, or NULL */
+    const char *standby_node; /* where its standby would save it, or NULL */
+};
+
+/* The definition of a VM. */
+struct kmr_ctl_claim {
+    const char *vm;
+    const struct kmr_ctl_domain *domain; /* NULL if `file` cannot be read */
+    const char *file;                    /* its parameter `config`, or "" */
+};
+
+struct kmr_ctl_evidence {
+    const struct kmr_ctl_cluster *cluster;
+    const struct kmr_ctl_plan *plan;
+    /* The caller sets this to ask no node, and to seek no better standby. */
+    bool hasty;
+
+    struct kmr_ctl_boot **boots;
+    struct kmr_ctl_upset **upsets;
+    const char *unscheduled; /* why the scheduler has no answer, or NULL */
+    struct kmr_ctl_claim **claims; /* only if the plan defines a VM */
+};
+
+/* Fills in the members after `hasty`. Only an `edit` of the plan can fail. */
+kmr_err kmr_ctl_evidence_gather(struct kmr_ctl_evidence *evidence);
+
+/* Returns the status of `vm`, which is empty if kemarid does not know it. */
+const struct kmr_info_pair *kmr_ctl_evidence_pair(
+    const struct kmr_ctl_evidence *evidence, const char *vm);
+
+#endif

@@ -1,0 +1,307 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Applies a plan to a copy of the CIB, and compares. See forecast.h. */
+#include "kemarictl/guard/forecast.h"
+
+#include "hypervisor/xmltree.h"
+#include "kemarictl/guard/boot_hosts.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/task.h"
+
+#define SCHEDULED \
+    (KMR_CTL_BOOT | KMR_CTL_STOPS | KMR_CTL_RESTART | KMR_CTL_MOVE)
+
+/* One state of the cluster during the plan, or after it. */
+struct stage {
+    xmlNode *cib;
+    struct kmr_ctl_fate **fates;
+};
+
+static const char *id_in(const xmlNode *cib, const char *vm)
+{
+    return kmr_ctl_xml_str(
+        kmr_ctl_vm_resource_primitive(kmr_xml_child(cib, "configuration"), vm),
+        "@id");
+}
+
+/* ---- The plan in the CIB ---- */
+
+/* Returns true if the plan sends the guest to its standby. */
+static bool leaves(const struct kmr_ctl_plan *plan,
+                   const struct kmr_info_pair *pair)
+{
+    const struct kmr_ctl_effect *drain =
+        kmr_ctl_plan_find(plan, KMR_CTL_DRAIN, NULL);
+
+    return *pair->standby.node &&
+           (kmr_ctl_plan_find(plan, KMR_CTL_MOVE, pair->name) ||
+            (drain && g_str_equal(drain->node, pair->primary.node)));
+}
+
+static kmr_err apply_effect(xmlNode *cib, const struct kmr_ctl_effect *effect)
+{
+    xmlNode *config = kmr_xml_child(cib, "configuration");
+
+    if (effect->replaces && effect->kind != KMR_CTL_DEFINE) {
+        kmr_ctl_schedule_forget(cib, effect->replaces);
+    }
+    if (effect->kind == KMR_CTL_DRAIN) {
+        kmr_ctl_schedule_set_standby(cib, effect->node);
+    }
+    if ((effect->kind & KMR_CTL_STOPS) && *id_in(cib, effect->vm)) {
+        return kmr_ctl_vm_resource_enable(config, effect->vm, false);
+    }
+    return effect->edit ? effect->edit(config, effect->data) : 0;
+}
+
+/* Applies all effects but the boots. */
+static kmr_err apply_changes(const struct kmr_ctl_evidence *evidence,
+                             xmlNode *cib)
+{
+    kmr_ctl_schedule_follow(cib, evidence->cluster->status);
+    KMR_INFO_EACH(pair, evidence->cluster->status->pairs) {
+        if (leaves(evidence->plan, pair)) {
+            kmr_ctl_schedule_set_scores(cib, kmr_ctl_pair_status_resource(pair),
+                                        (const char *[]){ pair->standby.node,
+                                                          NULL });
+        }
+    }
+    KMR_INFO_EACH(effect, evidence->plan->effects) {
+        TRY(apply_effect(cib, effect));
+    }
+    return 0;
+}
+
+static kmr_err apply_boot(xmlNode *cib, const struct kmr_ctl_boot *boot)
+{
+    xmlNode *config = kmr_xml_child(cib, "configuration");
+    const char *vm = boot->effect->vm;
+
+    /* Pacemaker does not notice a restart, for which the role must stay. */
+    if (boot->effect->kind == KMR_CTL_BOOT) {
+        TRY(kmr_ctl_vm_resource_create(config, vm));
+        TRY(kmr_ctl_vm_resource_enable(config, vm, true));
+        kmr_ctl_schedule_forget(cib, id_in(cib, vm));
+    }
+    kmr_ctl_schedule_set_scores(cib, id_in(cib, vm),
+                                kmr_ctl_boot_hosts_able(boot));
+    return 0;
+}
+
+/* ---- The comparison ---- */
+
+/* Returns false, and notes why, if the scheduler gives no answer. */
+static bool ask(struct kmr_ctl_evidence *evidence, struct stage *stage)
+{
+    char *error = NULL;
+
+    if (!stage->fates &&
+        CATCH(&error, kmr_ctl_schedule_get(stage->cib, &stage->fates)) != 0) {
+        evidence->unscheduled = kmr_ctl_keep(error, g_free);
+    }
+    return !error;
+}
+
+static const struct kmr_info_pair *pair_of(
+    const struct kmr_ctl_evidence *evidence, const char *id)
+{
+    KMR_INFO_EACH(pair, evidence->cluster->status->pairs) {
+        if (g_str_equal(kmr_ctl_pair_status_resource(pair), id)) {
+            return pair;
+        }
+    }
+    return NULL;
+}
+
+/* Returns true if the plan itself ends, boots or replaces the primitive. */
+static bool is_planned(const struct kmr_ctl_evidence *evidence, const char *id)
+{
+    KMR_INFO_EACH(effect, evidence->plan->effects) {
+        bool acts = effect->live || (effect->kind & SCHEDULED & ~KMR_CTL_MOVE);
+
+        if (g_strcmp0(effect->replaces, id) == 0 ||
+            (acts && effect->vm &&
+             g_str_equal(id_in(evidence->cluster->cib, effect->vm), id))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_live_effect(const struct kmr_ctl_plan *plan)
+{
+    KMR_INFO_EACH(effect, plan->effects) {
+        if (effect->live) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_upset(const struct kmr_ctl_evidence *evidence,
+                     const struct kmr_ctl_fate *fate, const char *from)
+{
+    /* In a live change, a placeholder spares the dependents their restart. */
+    return *from && !is_planned(evidence, fate->id) &&
+           (!g_str_equal(fate->to, from) ||
+            (fate->restarts && !has_live_effect(evidence->plan)));
+}
+
+static unsigned count_lost(struct kmr_ctl_fate **fates)
+{
+    unsigned count = 0;
+
+    KMR_INFO_EACH(fate, fates) {
+        count += fate->is_guest && !kmr_ctl_schedule_survives(fate);
+    }
+    return count;
+}
+
+/*
+ * Pacemaker can move a guest only to its standby. So a colocation that would
+ * stop a guest can often be met once that standby is on another node.
+ */
+static const char *find_better_standby(const struct kmr_ctl_evidence *evidence,
+                                       const struct stage *stage,
+                                       const struct kmr_info_pair *pair)
+{
+    const char *id = kmr_ctl_pair_status_resource(pair);
+
+    KMR_XML_EACH(idle, stage->cib,
+                 "status/node_state[.//lrm_resource/@id='%s']/@uname"
+                 "[.!='%s' and .!='%s']",
+                 id, pair->primary.node, pair->standby.node) {
+        const char *node = kmr_ctl_xml_str(idle, ".");
+        const char *nodes[] = { pair->primary.node, node, NULL };
+        xmlNode *cib = kmr_ctl_schedule_copy(stage->cib);
+        struct kmr_ctl_fate **fates = NULL;
+
+        kmr_ctl_schedule_set_scores(cib, id,
+                                    leaves(evidence->plan, pair) ? nodes + 1
+                                                                 : nodes);
+        if (QUIETLY(kmr_ctl_schedule_get(cib, &fates)) == 0 &&
+            kmr_ctl_schedule_survives(kmr_ctl_schedule_fate(fates, id)) &&
+            count_lost(fates) < count_lost(stage->fates)) {
+            return node;
+        }
+    }
+    return NULL;
+}
+
+static void find_cause(const struct kmr_ctl_evidence *evidence,
+                       const struct stage *stage, struct kmr_ctl_upset *upset)
+{
+    upset->constraint = kmr_ctl_schedule_blame(stage->cib, upset->fate->id,
+                                               kmr_ctl_schedule_survives);
+    if (upset->constraint && upset->pair && !evidence->hasty &&
+        kmr_ctl_pair_status_is(upset->pair, "protected") &&
+        !kmr_ctl_plan_find(evidence->plan, KMR_CTL_STOPS, NULL)) {
+        upset->standby_node = find_better_standby(evidence, stage, upset->pair);
+    }
+}
+
+static bool is_known(const struct kmr_ctl_evidence *evidence,
+                     const struct kmr_ctl_fate *fate)
+{
+    KMR_INFO_EACH(upset, evidence->upsets) {
+        if (g_str_equal(upset->fate->id, fate->id) &&
+            (!kmr_ctl_schedule_survives(upset->fate) ||
+             g_str_equal(upset->fate->to, fate->to))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* `anyway` is the cluster without the plan. It is asked only if that matters. */
+static void find_upsets(struct kmr_ctl_evidence *evidence, struct stage *stage,
+                        struct stage *anyway)
+{
+    if (!ask(evidence, stage)) {
+        return;
+    }
+    KMR_INFO_EACH(fate, stage->fates) {
+        struct kmr_ctl_upset upset = { .fate = fate,
+                                       .pair = pair_of(evidence, fate->id) };
+        /* kemarid knows better than Pacemaker where its guests run. */
+        const char *from = upset.pair ? upset.pair->primary.node : fate->from;
+
+        if (!is_upset(evidence, fate, from) || is_known(evidence, fate) ||
+            !ask(evidence, anyway)) {
+            continue;
+        }
+        const struct kmr_ctl_fate *usual =
+            kmr_ctl_schedule_fate(anyway->fates, fate->id);
+
+        if (!*usual->to || (g_str_equal(usual->to, fate->to) &&
+                            usual->restarts == fate->restarts)) {
+            continue;
+        }
+        if (!*fate->to || (fate->restarts && fate->is_guest)) {
+            find_cause(evidence, stage, &upset);
+        }
+        KMR_CTL_APPEND_COPY(evidence->upsets, upset);
+    }
+}
+
+static void find_boots(struct kmr_ctl_evidence *evidence,
+                       const struct stage *stage)
+{
+    KMR_INFO_EACH(boot, evidence->boots) {
+        const char *id = id_in(stage->cib, boot->effect->vm);
+
+        boot->fate = kmr_ctl_schedule_fate(stage->fates, id);
+        if (!kmr_ctl_schedule_runs(boot->fate) &&
+            kmr_ctl_boot_hosts_able(boot)) {
+            boot->constraint =
+                kmr_ctl_schedule_blame(stage->cib, id, kmr_ctl_schedule_runs);
+        }
+    }
+}
+
+static bool needs_scheduler(const struct kmr_ctl_evidence *evidence)
+{
+    const xmlNode *config = evidence->cluster->config;
+    bool entangled = !config || kmr_ctl_schedule_is_entangled(config);
+
+    KMR_INFO_EACH(effect, evidence->plan->effects) {
+        if (!effect->urgent && (effect->edit || effect->kind == KMR_CTL_DRAIN ||
+                                (entangled && (effect->kind & SCHEDULED)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)
+{
+    const struct kmr_ctl_cluster *cluster = evidence->cluster;
+    char *error = NULL;
+
+    if (!needs_scheduler(evidence)) {
+        return 0;
+    }
+    if (CATCH(&error, kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_CIB))) {
+        evidence->unscheduled = kmr_ctl_keep(error, g_free);
+        return 0;
+    }
+    struct stage anyway = { .cib = kmr_ctl_schedule_copy(cluster->cib) };
+    struct stage stage = { .cib = kmr_ctl_schedule_copy(cluster->cib) };
+
+    kmr_ctl_schedule_follow(anyway.cib, cluster->status);
+    TRY(apply_changes(evidence, stage.cib));
+    /* What a stop takes along is down until the boot, which may take hours. */
+    if (evidence->boots &&
+        kmr_ctl_plan_find(evidence->plan, KMR_CTL_STOPS, NULL)) {
+        find_upsets(evidence, &stage, &anyway);
+        stage.fates = NULL;
+    }
+    KMR_INFO_EACH(boot, evidence->boots) {
+        TRY(apply_boot(stage.cib, boot));
+    }
+    find_upsets(evidence, &stage, &anyway);
+    if (!evidence->unscheduled) {
+        find_boots(evidence, &stage);
+    }
+    return 0;
+}

@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Words the effects of a plan. See preview.h. */
+#include "kemarictl/guard/preview.h"
+
+#include "kemarictl/vm/task.h"
+
+/* Returns what an effect does to its VM, or NULL if it has no usual line. */
+static const char *predicate_of(const struct kmr_ctl_cluster *cluster,
+                                const struct kmr_ctl_effect *effect)
+{
+    const struct kmr_info_pair *pair =
+        KMR_INFO_FIND(cluster->status->pairs, name, effect->vm);
+    const char *node = pair ? pair->primary.node : "";
+
+    switch (effect->kind) {
+    case KMR_CTL_DEFINE:
+        return "gets a new definition";
+    case KMR_CTL_BOOT:
+        return *node ? "keeps running" : "boots";
+    case KMR_CTL_STOP:
+        return *node ? "shuts down, and stays off" : "stays off";
+    case KMR_CTL_KILL:
+        return kmr_ctl_text(
+            "is killed%s%s, loses its unsaved data, and stays off",
+            *node ? " on " : "", node);
+    case KMR_CTL_RESET:
+        return kmr_ctl_text("is reset on %s, and loses its unsaved data", node);
+    case KMR_CTL_RESTART:
+        return kmr_ctl_text(
+            "shuts down, and boots on %s with its present definition", node);
+    case KMR_CTL_MOVE:
+        return kmr_ctl_text("moves from %s to %s", node,
+                            pair ? pair->standby.node : "");
+    default:
+        return NULL;
+    }
+}
+
+static const char *line_of(const struct kmr_ctl_cluster *cluster,
+                           const struct kmr_ctl_effect *effect, bool is_first)
+{
+    const char *predicate = effect->vm ? predicate_of(cluster, effect) : NULL;
+
+    if (effect->text || !predicate) {
+        return effect->text;
+    }
+    return kmr_ctl_text("%s%s %s.", is_first ? "Plan: " : "", effect->vm,
+                        predicate);
+}
+
+static const char *restatement_of(const struct kmr_ctl_ruling *ruling,
+                                  const struct kmr_ctl_effect *effect)
+{
+    KMR_INFO_EACH(remark, ruling->remarks) {
+        if (remark->restates == effect) {
+            return remark->text;
+        }
+    }
+    return NULL;
+}
+
+const char **kmr_ctl_preview(const struct kmr_ctl_cluster *cluster,
+                             const struct kmr_ctl_plan *plan, const char *vm,
+                             const struct kmr_ctl_ruling *ruling)
+{
+    const char **lines = NULL;
+
+    if (plan->summary) {
+        KMR_CTL_APPEND(lines, kmr_ctl_text("Plan: %s", plan->summary));
+    }
+    KMR_INFO_EACH(effect, plan->effects) {
+        const char *line = restatement_of(ruling, effect);
+        bool is_summarized =
+            plan->summary && !effect->text && g_strcmp0(effect->vm, vm) == 0;
+
+        if (!line && !is_summarized) {
+            line = line_of(cluster, effect, !lines);
+        }
+        if (line) {
+            KMR_CTL_APPEND(lines, line);
+        }
+    }
+    KMR_INFO_EACH(remark, ruling->remarks) {
+        if (!remark->restates) {
+            KMR_CTL_APPEND(lines, remark->text);
+        }
+    }
+    return lines;
+}

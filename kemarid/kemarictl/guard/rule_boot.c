@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The rule that a boot is promised only if it can happen. It refuses the whole
+ * plan, so no guest is stopped for a boot that would not follow.
+ */
+#include <errno.h>
+
+#include "kemarictl/guard/boot_hosts.h"
+#include "kemarictl/guard/judge.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/pair_status.h"
+
+/* kemarid waits for a person, and says for what (core/wait_kind.h). */
+static const char *explain_wait(const struct kmr_info_pair *pair)
+{
+    const char *reason = kmr_ctl_pair_status_reason(pair);
+
+    if (g_str_equal(pair->waits_for, "data")) {
+        return kmr_ctl_text("%s; bring such a node back; if that data is "
+                            "permanently lost, run: kemarictl force-boot %s",
+                            reason, pair->name);
+    }
+    if (g_str_equal(pair->waits_for, "choice")) {
+        return kmr_ctl_text("%s; if the VM runs nowhere, run on the node with "
+                            "the right data: kemarictl force-boot %s",
+                            reason, pair->name);
+    }
+    return kmr_ctl_text("%s; see: kemarictl status %s", reason, pair->name);
+}
+
+static bool names_image(const struct kmr_ctl_domain *domain,
+                        const struct kmr_info_redefined_disk *wanted)
+{
+    auto disk = domain ? kmr_ctl_domain_disk(domain, wanted->disk) : NULL;
+
+    return disk && g_strcmp0(disk->path, wanted->current) == 0;
+}
+
+static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
+                                    const struct kmr_ctl_boot *boot)
+{
+    const struct kmr_ctl_effect *effect = boot->effect;
+    const struct kmr_info_pair *pair =
+        kmr_ctl_evidence_pair(evidence, effect->vm);
+
+    /* The plan itself puts the data and the definition in order. */
+    if (effect->node) {
+        return NULL;
+    }
+    KMR_INFO_EACH(disk, pair->redefined_disks) {
+        /* The status may be seconds older than the definition. */
+        if (!names_image(boot->domain, disk)) {
+            return kmr_ctl_text("the data of its disk %s is in %s, which its "
+                                "definition does not name; put that back "
+                                "with: kemarictl edit %s",
+                                disk->disk, disk->current, effect->vm);
+        }
+    }
+    if (*pair->unmanaged_on) {
+        return kmr_ctl_text("it runs outside Kemari on %s; see: kemarictl "
+                            "status %s",
+                            pair->unmanaged_on, effect->vm);
+    }
+    if (*pair->waits_for && !*pair->primary.node) {
+        return explain_wait(pair);
+    }
+    return NULL;
+}
+
+static const char *list_hosts(const struct kmr_ctl_boot *boot)
+{
+    const char *text = "no host is ready for it; see: kemarictl status";
+
+    text = kmr_ctl_text("%s %s", text, boot->effect->vm);
+    KMR_INFO_EACH(host, boot->hosts) {
+        text = kmr_ctl_text("%s\n  %s: %s", text, host->node, host->obstacle);
+    }
+    return text;
+}
+
+static const char *find_scheduler_obstacle(const struct kmr_ctl_boot *boot)
+{
+    const char **able = kmr_ctl_boot_hosts_able(boot);
+
+    if (boot->constraint) {
+        return kmr_ctl_text("the constraint %s holds it back; to lift that, "
+                            "run: pcs constraint delete %s",
+                            boot->constraint, boot->constraint);
+    }
+    if (boot->fate && !kmr_ctl_schedule_runs(boot->fate)) {
+        g_autofree char *nodes = g_strjoinv(" or ", (char **)able);
+
+        return kmr_ctl_text(
+            "Pacemaker would not run it on %s; check the "
+            "utilization and the scores with: crm_simulate -LUs",
+            nodes);
+    }
+    return NULL;
+}
+
+static const char *find_obstacle(const struct kmr_ctl_evidence *evidence,
+                                 const struct kmr_ctl_boot *boot)
+{
+    const char *obstacle = find_vm_obstacle(evidence, boot);
+
+    if (obstacle) {
+        return obstacle;
+    }
+    if (boot->obstacle) {
+        return boot->obstacle;
+    }
+    if (!kmr_ctl_boot_hosts_able(boot)) {
+        return list_hosts(boot);
+    }
+    return find_scheduler_obstacle(boot);
+}
+
+void kmr_ctl_rule_boot(const struct kmr_ctl_evidence *evidence,
+                       struct kmr_ctl_ruling *ruling)
+{
+    KMR_INFO_EACH(boot, evidence->boots) {
+        const char *vm = boot->effect->vm;
+        const char *obstacle = find_obstacle(evidence, boot);
+        bool runs = *kmr_ctl_evidence_pair(evidence, vm)->primary.node;
+
+        if (obstacle) {
+            KMR_CTL_REMARK(ruling, .err = -EBUSY,
+                           .text = kmr_ctl_text("%s %s: %s", vm,
+                                                runs ? "could not boot again"
+                                                     : "cannot boot",
+                                                obstacle));
+        }
+    }
+}

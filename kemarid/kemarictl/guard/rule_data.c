@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The rule that no data is given up without consent, and none under a guest
+ * that runs. The preview says what kemarid knows the data to be.
+ */
+#include <errno.h>
+
+#include "kemarictl/guard/judge.h"
+#include "kemarictl/util/scratch.h"
+
+/* The open file is the only copy, and ends with the process. */
+static void judge_end(const struct kmr_info_pair *pair,
+                      struct kmr_ctl_ruling *ruling)
+{
+    if (!*pair->deleted_image) {
+        return;
+    }
+    KMR_CTL_REMARK(
+        ruling, .option = KMR_CTL_ACCEPT_DATA_LOSS,
+        .text =
+            kmr_ctl_text("The ONLY COPY of a disk of %s is lost: %s was "
+                         "deleted on %s, and only its QEMU still has it.",
+                         pair->name, pair->deleted_image, pair->primary.node),
+        .refusal = kmr_ctl_text(
+            "only the QEMU of %s still has the deleted image %s; to save it, "
+            "run: kemarictl protect %s; to lose it, run: kemarictl stop "
+            "%s " KMR_CTL_ACCEPT_DATA_LOSS,
+            pair->name, pair->deleted_image, pair->name, pair->name));
+}
+
+static const char *describe(const struct kmr_ctl_effect *effect,
+                            const struct kmr_info_replica *replica)
+{
+    if (effect->text) {
+        return effect->text;
+    }
+    if (effect->path) {
+        return kmr_ctl_text("  %s: %s is %s", effect->node, effect->path,
+                            effect->kind == KMR_CTL_DELETE ? "deleted"
+                                                           : "overwritten");
+    }
+    if (replica) {
+        return kmr_ctl_text("To be overwritten: %s", replica->text);
+    }
+    return kmr_ctl_text("To be overwritten: the replica on %s", effect->node);
+}
+
+static void judge_loss(const struct kmr_info_pair *pair,
+                       const struct kmr_ctl_effect *effect,
+                       struct kmr_ctl_ruling *ruling)
+{
+    const struct kmr_info_replica *replica =
+        KMR_INFO_FIND(pair->replicated_disks.replicas, node,
+                      effect->node ? effect->node : "");
+    const char *text = describe(effect, replica);
+
+    KMR_CTL_REMARK(ruling, .text = text, .option = KMR_CTL_ACCEPT_DATA_LOSS,
+                   .restates = effect);
+    /* An image may be something else than its path suggests. */
+    KMR_INFO_EACH(image, replica ? replica->images : NULL) {
+        if (!g_str_equal(image->finding, "written") &&
+            (!effect->path || g_str_equal(image->path, effect->path))) {
+            KMR_CTL_REMARK(ruling, .option = KMR_CTL_ACCEPT_DATA_LOSS,
+                           .text = kmr_ctl_text("WARNING: %s", image->text));
+        }
+    }
+}
+
+static bool may_run(const struct kmr_ctl_evidence *evidence, const char *vm)
+{
+    struct kmr_ctl_vm_resource resource =
+        kmr_ctl_vm_resource_of(evidence->cluster, vm);
+
+    return *kmr_ctl_evidence_pair(evidence, vm)->primary.node ||
+           resource.enabled || resource.active;
+}
+
+void kmr_ctl_rule_data(const struct kmr_ctl_evidence *evidence,
+                       struct kmr_ctl_ruling *ruling)
+{
+    const struct kmr_ctl_plan *plan = evidence->plan;
+    const char *running = NULL;
+
+    KMR_INFO_EACH(effect, plan->effects) {
+        if (effect->urgent || !effect->vm) {
+            continue;
+        }
+        auto pair = kmr_ctl_evidence_pair(evidence, effect->vm);
+
+        if (effect->kind & (KMR_CTL_STOPS | KMR_CTL_RESTART)) {
+            judge_end(pair, ruling);
+        }
+        if (effect->kind & KMR_CTL_LOSES) {
+            judge_loss(pair, effect, ruling);
+        }
+        if ((effect->kind & (KMR_CTL_OVERWRITE | KMR_CTL_DELETE)) &&
+            !kmr_ctl_plan_find(plan, KMR_CTL_STOPS, effect->vm) &&
+            may_run(evidence, effect->vm)) {
+            running = effect->vm;
+        }
+    }
+    if (running) {
+        KMR_CTL_REMARK(ruling, .err = -EBUSY,
+                       .text =
+                           kmr_ctl_text("%s is not stopped, so its images "
+                                        "stay; first run: kemarictl stop %s",
+                                        running, running));
+    }
+}

@@ -1,0 +1,331 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Runs Pacemaker's scheduler on a changed copy of the CIB. See schedule.h. */
+#include "kemarictl/vm/schedule.h"
+
+#include <errno.h>
+
+#include "core/ocf.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/task.h"
+
+#define SIMULATE_TIMEOUT_MS 60000u
+#define CONSTRAINTS "/cib/configuration/constraints"
+/* Without a preferred location, an opt-in cluster would run nothing. */
+#define RESTRICTS \
+    "self::*[not(self::rsc_location) or .//@score[starts-with(., '-')]]"
+
+static xmlNode *keep_root(xmlDoc *doc)
+{
+    return xmlDocGetRootElement(kmr_ctl_keep(doc, (GDestroyNotify)xmlFreeDoc));
+}
+
+/* ---- The question ---- */
+
+xmlNode *kmr_ctl_schedule_copy(const xmlNode *cib)
+{
+    return keep_root(xmlCopyDoc(cib->doc, 1));
+}
+
+/* Sets a transient attribute, which overrides a permanent one. */
+static void set_attribute(xmlNode *node_state, const char *name,
+                          const char *value)
+{
+    const char *id = kmr_ctl_xml_str(node_state, "@id");
+    xmlNode *all = kmr_xml_ensure_child(node_state, "transient_attributes");
+    xmlNode *set = kmr_xml_ensure_child(all, "instance_attributes");
+
+    kmr_xml_drop_all(all, kmr_ctl_text(".//nvpair[@name='%s']", name));
+    kmr_xml_set(all, "id", id);
+    kmr_xml_set(set, "id", id);
+    kmr_ctl_cib_put(set, "<nvpair id='status-%s-%s' name='%s' value='%s'/>", id,
+                    name, name, value);
+}
+
+void kmr_ctl_schedule_set_scores(xmlNode *cib, const char *id,
+                                 const char **nodes)
+{
+    KMR_XML_EACH(node_state, cib, "status/node_state") {
+        const char *node = kmr_ctl_xml_str(node_state, "@uname");
+        int score = KMR_SCORE_NEVER;
+
+        if (kmr_info_contains(nodes, node)) {
+            score = g_str_equal(node, nodes[0]) ? KMR_SCORE_OWNER
+                                                : KMR_SCORE_SYNCHRONIZED;
+        }
+        set_attribute(node_state, kmr_ctl_text("master-%s", id),
+                      kmr_ctl_text("%d", score));
+    }
+}
+
+void kmr_ctl_schedule_forget(xmlNode *cib, const char *id)
+{
+    kmr_xml_drop_all(cib, kmr_ctl_text("status//lrm_resource[@id='%s'] | "
+                                       "status//nvpair[starts-with(@name, "
+                                       "'fail-count-%s#')]",
+                                       id, id));
+}
+
+void kmr_ctl_schedule_set_standby(xmlNode *cib, const char *node)
+{
+    kmr_xml_drop_all(cib, kmr_ctl_text("configuration/nodes/node[@uname='%s']"
+                                       "//nvpair[@name='standby']",
+                                       node));
+    KMR_XML_EACH(node_state, cib, "status/node_state[@uname='%s']", node) {
+        set_attribute(node_state, "standby", "on");
+    }
+}
+
+/* The scores in the CIB may lag behind kemarid's status. */
+void kmr_ctl_schedule_follow(xmlNode *cib, const struct kmr_info_status *status)
+{
+    KMR_INFO_EACH(pair, status->pairs) {
+        const char *nodes[] = { pair->primary.node, NULL, NULL };
+
+        if (kmr_ctl_pair_status_is(pair, "protected")) {
+            nodes[1] = pair->standby.node;
+        }
+        if (*pair->primary.node) {
+            kmr_ctl_schedule_set_scores(cib, kmr_ctl_pair_status_resource(pair),
+                                        nodes);
+        }
+    }
+}
+
+/* ---- The answer ---- */
+
+/* These XPaths select from crm_simulate's output. */
+#define RESOURCES "cluster_status/resources//resource"
+#define INSTANCES RESOURCES "[@id='%s']"
+#define ACTIONS                                                      \
+    "actions/rsc_action[starts-with(concat(@resource, ':'), '%s:')]" \
+    "[not(@blocked='true')]"
+#define PROMOTED "[@role='Promoted' or @role='Master']"
+/* Unlike "migrate", a "move" reboots a guest. */
+#define RESTARTS "@action='restart' or @action='recover' or @action='move'"
+
+/* Returns the node on which an action leaves its instance. */
+static const char *destination_of(const xmlNode *action)
+{
+    const char *node = kmr_ctl_xml_str(action, "@dest");
+
+    return *node ? node : kmr_ctl_xml_str(action, "@source | @node");
+}
+
+static void read_promotable(const xmlNode *answer, struct kmr_ctl_fate *fate)
+{
+    const char *id = fate->id;
+    const xmlNode *promotion =
+        kmr_xml_findf(answer, ACTIONS "[@action='promote']", id);
+    const char *stays = kmr_ctl_xml_str(answer,
+                                        INSTANCES PROMOTED
+                                        "/node/@name[not(.=/*/" ACTIONS
+                                        "[@action='demote' or @action='stop']"
+                                        "/@*[name()='source' or "
+                                        "name()='node'])]",
+                                        id, id);
+
+    fate->from = kmr_ctl_xml_str(answer, INSTANCES PROMOTED "/node/@name", id);
+    fate->to = promotion ? destination_of(promotion) : stays;
+    fate->restarts =
+        kmr_xml_findf(answer, ACTIONS "[@source='%s'][" RESTARTS "]", id,
+                      fate->to);
+}
+
+/* The instance that fares worst stands for a whole clone. */
+static void read_plain(const xmlNode *answer, struct kmr_ctl_fate *fate)
+{
+    const char *id = fate->id;
+    const xmlNode *stop = kmr_xml_findf(answer, ACTIONS "[@action='stop']", id);
+    const xmlNode *restart =
+        kmr_xml_findf(answer, ACTIONS "[" RESTARTS "]", id);
+    const xmlNode *other =
+        kmr_xml_findf(answer, ACTIONS "[@action='migrate' or @action='start']",
+                      id);
+
+    fate->from =
+        kmr_ctl_xml_str(answer, INSTANCES "[@active='true']/node/@name", id);
+    fate->to = fate->from;
+    if (stop) {
+        fate->from = destination_of(stop);
+        fate->to = "";
+    } else if (restart) {
+        fate->from = kmr_ctl_xml_str(restart, "@source");
+        fate->to = destination_of(restart);
+        fate->restarts = true;
+    } else if (other && (!*fate->from || kmr_xml_find(other, "@source"))) {
+        fate->to = destination_of(other);
+    }
+}
+
+static struct kmr_ctl_fate read_fate(const xmlNode *answer,
+                                     const xmlNode *instance)
+{
+    const char *agent = kmr_ctl_xml_str(instance, "@resource_agent");
+    const char *id = kmr_ctl_xml_str(instance, "@id");
+    struct kmr_ctl_fate fate = {
+        .id = id,
+        .starts =
+            kmr_xml_findf(answer,
+                          ACTIONS "[@action='start'] | " INSTANCES "[@pending]",
+                          id, id),
+        .is_guest = g_str_has_suffix(agent, ":kemari:vm") ||
+                    g_str_has_suffix(agent, ":VirtualDomain"),
+        .is_fence_device = g_str_has_prefix(agent, "stonith:"),
+    };
+
+    if (kmr_xml_find(instance, "parent::clone[@multi_state='true']")) {
+        read_promotable(answer, &fate);
+    } else {
+        read_plain(answer, &fate);
+    }
+    return fate;
+}
+
+kmr_err kmr_ctl_schedule_get(const xmlNode *cib,
+                             struct kmr_ctl_fate ***ret_fates)
+{
+    g_autofree char *input = kmr_xml_dump(cib->doc, "UTF-8"), *out = NULL;
+    struct kmr_ctl_fate **fates = NULL;
+
+    if (!kmr_xml_find(cib, "self::*[status][configuration/constraints]")) {
+        return kmr_ctl_fail(-EACCES, "this user cannot read the whole CIB");
+    }
+    if (kmr_ctl_program_run(KMR_ARGV("crm_simulate", "--xml-pipe", "--run",
+                                     "--output-as=xml"),
+                            input, SIMULATE_TIMEOUT_MS, &out) != 0) {
+        return -EIO;
+    }
+    const xmlNode *answer = keep_root(kmr_xml_parse(out, strlen(out)));
+
+    if (!answer) {
+        return kmr_ctl_fail(-EBADMSG, "crm_simulate has printed invalid XML");
+    }
+    KMR_XML_EACH(instance, answer, RESOURCES) {
+        if (!KMR_INFO_FIND(fates, id, kmr_ctl_xml_str(instance, "@id"))) {
+            struct kmr_ctl_fate fate = read_fate(answer, instance);
+
+            KMR_CTL_APPEND_COPY(fates, fate);
+        }
+    }
+    *ret_fates = fates;
+    return 0;
+}
+
+const struct kmr_ctl_fate *kmr_ctl_schedule_fate(struct kmr_ctl_fate **fates,
+                                                 const char *id)
+{
+    static const struct kmr_ctl_fate unknown = { .id = "", .from = "", .to = "" };
+    const struct kmr_ctl_fate *fate = KMR_INFO_FIND(fates, id, id);
+
+    return fate ? fate : &unknown;
+}
+
+bool kmr_ctl_schedule_runs(const struct kmr_ctl_fate *fate)
+{
+    return *fate->to;
+}
+
+bool kmr_ctl_schedule_survives(const struct kmr_ctl_fate *fate)
+{
+    return *fate->to && !fate->restarts;
+}
+
+/* ---- The cause ---- */
+
+/* Lists the constraints that restrict, with those that name `id` first. */
+static GPtrArray *list_suspects(const xmlNode *cib, const char *id)
+{
+    const char *parent =
+        kmr_ctl_xml_str(cib, "//*[primitive/@id='%s']/@id", id);
+    GPtrArray *ids = g_ptr_array_new();
+
+    KMR_XML_EACH(constraint, cib, CONSTRAINTS "/*[" RESTRICTS "]") {
+        bool names =
+            kmr_xml_findf(constraint,
+                          "(@rsc|@then|*/resource_ref/@id)[.='%s' or .='%s']",
+                          id, parent);
+
+        g_ptr_array_insert(ids, names ? 0 : -1,
+                           (void *)kmr_ctl_xml_str(constraint, "@id"));
+    }
+    return ids;
+}
+
+/*
+ * The scheduler gives no reason for a score. So this function bisects for the
+ * shortest prefix of the suspects without which the goal is reached. That also
+ * finds a cause in a set, a tag, or a chain of other resources.
+ */
+const char *kmr_ctl_schedule_blame(const xmlNode *cib, const char *id,
+                                   kmr_ctl_schedule_goal *goal)
+{
+    g_autoptr(GPtrArray) ids = list_suspects(cib, id);
+    unsigned missed = 0, reached = ids->len + 1;
+
+    while (missed + 1 < reached) {
+        KMR_CTL_SCRATCH_SCOPE;
+        unsigned count = (missed + reached) / 2;
+        xmlNode *copy = kmr_ctl_schedule_copy(cib);
+        struct kmr_ctl_fate **fates = NULL;
+
+        for (unsigned i = 0; i < count; i++) {
+            kmr_xml_drop(kmr_xml_findf(copy, CONSTRAINTS "/*[@id='%s']",
+                                       (const char *)ids->pdata[i]));
+        }
+        if (QUIETLY(kmr_ctl_schedule_get(copy, &fates)) == 0 &&
+            goal(kmr_ctl_schedule_fate(fates, id))) {
+            reached = count;
+        } else {
+            missed = count;
+        }
+    }
+    return reached <= ids->len ? ids->pdata[reached - 1] : NULL;
+}
+
+/*
+ * A resource without stickiness may move whenever another starts or stops. So
+ * anything counts, except for VMs in their clones, fence devices, and the ban
+ * of a node that only votes.
+ */
+bool kmr_ctl_schedule_is_entangled(const xmlNode *config)
+{
+    return kmr_xml_find(
+        config,
+        "constraints/*[not(@resource-discovery='never' and @rsc-pattern='.*' "
+        "and @node)] | resources//primitive[not(@class='stonith' or "
+        "(@provider='kemari' and parent::clone))] | crm_config//nvpair["
+        "@name='placement-strategy' or @name='symmetric-cluster' or "
+        "@name='stop-all-resources' or @name='node-health-strategy']");
+}
+
+static bool is_booting(const struct kmr_ctl_fate *fate)
+{
+    return *fate->to || fate->starts;
+}
+
+const char *kmr_ctl_schedule_explain_no_boot(
+    const struct kmr_ctl_cluster *cluster, const char *id)
+{
+    struct kmr_ctl_fate **fates = NULL;
+
+    if (!cluster->cib) {
+        return NULL;
+    }
+    xmlNode *cib = kmr_ctl_schedule_copy(cluster->cib);
+
+    kmr_ctl_schedule_follow(cib, cluster->status);
+    if (QUIETLY(kmr_ctl_schedule_get(cib, &fates)) != 0 ||
+        is_booting(kmr_ctl_schedule_fate(fates, id))) {
+        return NULL;
+    }
+    const char *constraint = kmr_ctl_schedule_blame(cib, id, is_booting);
+
+    if (!constraint) {
+        return "Pacemaker finds no node for it (crm_simulate -Ls)";
+    }
+    return kmr_ctl_text(
+        "the constraint %s holds it back (pcs constraint --full)", constraint);
+}
