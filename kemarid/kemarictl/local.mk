@@ -9,6 +9,7 @@ kemarictl_SOURCES = \
 	%D%/util/free_space.c %D%/util/free_space.h \
 	%D%/util/interrupt.c %D%/util/interrupt.h \
 	%D%/util/json.h \
+	%D%/util/new_name.c %D%/util/new_name.h \
 	%D%/util/output.c %D%/util/output.h \
 	%D%/util/program.c %D%/util/program.h \
 	%D%/util/progress.c %D%/util/progress.h \

@@ -28,6 +28,7 @@
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/estimate/estimate.h"
+#include "kemarictl/util/new_name.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
@@ -100,6 +101,7 @@ static kmr_err check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
                             "the domain, or run: kemarictl undefine %s",
                             vm->name, vm->name);
     }
+    TRY(kmr_ctl_new_name_check_id(vm->name));
     TRY(kmr_ctl_release_check_site(vm));
     TRY(kmr_ctl_virtual_domain_check(vm, ret_replaced));
     *ret_id = g_strdup(kmr_ctl_vm_resource_choose_id(vm->cluster.config,

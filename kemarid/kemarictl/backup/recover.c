@@ -21,6 +21,7 @@
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/run/operation.h"
+#include "kemarictl/util/new_name.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/records.h"
 #include "kemarictl/util/interrupt.h"
@@ -197,10 +198,7 @@ static kmr_err parse(struct kmr_ctl_operation *op)
                    ? kmr_ctl_fail(-EINVAL, "--new-macs needs --as")
                    : 0;
     }
-    if (!kmr_vm_id_is_domain_name(name)) {
-        return kmr_ctl_fail(-EINVAL, "libvirt does not allow the name %s",
-                            name);
-    }
+    TRY(kmr_ctl_new_name_check(name));
     op->vm.name = recovery->vm = kmr_vm_id(name);
     return 0;
 }

@@ -26,6 +26,7 @@
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/run/operation.h"
+#include "kemarictl/util/new_name.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/size.h"
 #include "kemarictl/vm/boot_time.h"
@@ -275,6 +276,9 @@ static kmr_err check_old(struct kmr_ctl_operation *op)
         return kmr_ctl_fail(
             -ESTALE, "another command has changed %s meanwhile; edit it again",
             vm->name);
+    }
+    if (err == -ENOENT && !vm->has_resource) {
+        TRY(kmr_ctl_new_name_check_id(vm->name));
     }
     /* Another run of virt-install has chosen another UUID. */
     if (op->resuming && kmr_ctl_create_is_new(op)) {

@@ -14,6 +14,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/run/operation.h"
+#include "kemarictl/util/new_name.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/lock.h"
@@ -113,10 +114,7 @@ static kmr_err parse(struct kmr_ctl_operation *op)
     const char *name = op->args->operands[1];
     struct renaming *renaming = op->state;
 
-    if (!kmr_vm_id_is_domain_name(name)) {
-        return kmr_ctl_fail(-EINVAL, "libvirt does not allow the name %s",
-                            name);
-    }
+    TRY(kmr_ctl_new_name_check(name));
     renaming->to.name = renaming->id = kmr_vm_id(name);
     return strcmp(renaming->id, op->vm.name) != 0
                ? 0
