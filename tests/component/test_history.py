@@ -286,7 +286,7 @@ def test_broken_disk(cluster, fault):
 def test_xml_is_well_formed_for_any_text(cluster):
     first = cluster[0]
     cluster.boot(first)
-    first.record("vm0", "command", "failed", "a\uffff\ufffe]]>b", "backup")
+    first.record("vm0", "disk", "mismatch", "a\uffff\ufffe]]>b")
     for words in ["events"], ["events", "--incidents"], ["overview"]:
         root = ElementTree.fromstring(
             first.run("kemarictl", *words, "--output-as=xml"))

@@ -23,20 +23,16 @@ static bool is_candidate(const char *name)
            kmr_proc_of_domain(NULL, vm, KMR_QMP_CLIENT_DIR, &proc) != 0;
 }
 
-/* Adds the active or the inactive domains. Returns false after a message. */
-static bool add_domains(json_t *domains, bool running)
+/* Adds the active or the inactive domains. */
+static kmr_err add_domains(json_t *domains, bool running)
 {
-    g_autofree char *out = NULL, *error = NULL;
-    g_auto(GStrv) names = NULL;
+    g_autofree char *out = NULL;
 
-    if (CATCH(&error,
-              kmr_ctl_program_virsh(KMR_ARGV("list", "--name",
-                                             running ? NULL : "--inactive"),
-                                    NULL, LIST_TIMEOUT_MS, &out)) != 0) {
-        fprintf(stderr, "kemarictl: cannot list the domains: %s\n", error);
-        return false;
-    }
-    names = g_strsplit(out, "\n", -1);
+    TRY(kmr_ctl_program_virsh(KMR_ARGV("list", "--name",
+                                       running ? NULL : "--inactive"),
+                              NULL, LIST_TIMEOUT_MS, &out));
+    g_auto(GStrv) names = g_strsplit(out, "\n", -1);
+
     for (char **name = names; *name; name++) {
         if (is_candidate(*name)) {
             g_autofree char *vm = kmr_vm_id(*name);
@@ -46,7 +42,13 @@ static bool add_domains(json_t *domains, bool running)
             kmr_ctl_json_insert_by_name(domains, domain);
         }
     }
-    return true;
+    return 0;
+}
+
+static kmr_err list_domains(json_t *domains)
+{
+    TRY(add_domains(domains, true));
+    return add_domains(domains, false);
 }
 
 static int domains_main(const struct kmr_ctl_args *args)
@@ -55,9 +57,9 @@ static int domains_main(const struct kmr_ctl_args *args)
     json_auto_t *root = json_pack("{s:o}", "domains", domains);
     size_t i;
 
-    if (!add_domains(domains, true) || !add_domains(domains, false)) {
-        return KMR_CTL_FAILED;
-    }
+    TRY(kmr_ctl_error_report(
+        kmr_ctl_error_prefix(list_domains(domains),
+                             "cannot list the domains: ")));
     if (args->format != KMR_CTL_TEXT) {
         kmr_ctl_output_print(root, args->format);
         return KMR_CTL_SUCCESS;

@@ -35,7 +35,6 @@ static uint64_t parse_since(const char *text)
                     NULL);
     g_autoptr(GDateTime) when = g_date_time_new_from_iso8601(full, zone);
     uint64_t now_us = kmr_wall_us(), age_us;
-    const char *unit;
     char *end;
     guint64 count = g_ascii_strtoull(text, &end, 10);
 
@@ -43,8 +42,9 @@ static uint64_t parse_since(const char *text)
         return (uint64_t)CLAMP(g_date_time_to_unix(when) * G_USEC_PER_SEC, 1,
                                (gint64)now_us);
     }
-    if (!g_ascii_isdigit(*text) || count > SINCE_MAX || strlen(end) != 1 ||
-        !(unit = strchr(units, *end))) {
+    const char *unit = strlen(end) == 1 ? strchr(units, *end) : NULL;
+
+    if (!g_ascii_isdigit(*text) || count > SINCE_MAX || !unit) {
         return 0;
     }
     age_us = count * seconds[unit - units] * G_USEC_PER_SEC;
@@ -127,13 +127,9 @@ static kmr_err show_incidents(struct kmr_ctl_history *history, const char *vm,
                               uint64_t since_us, enum kmr_ctl_format format)
 {
     json_auto_t *list = json_array();
-    int err;
-    g_autoptr(GPtrArray) incidents =
-        kmr_ctl_history_incidents(history, vm, since_us, &err);
+    g_autoptr(GPtrArray) incidents = NULL;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_history_incidents(history, vm, since_us, &incidents));
     if (format == KMR_CTL_TEXT && history->has_more) {
         puts("For earlier events, add an option such as --since=365d.");
     } else if (format == KMR_CTL_TEXT && incidents->len == 0) {
@@ -158,14 +154,11 @@ static kmr_err show_availability(struct kmr_ctl_history *history,
                                  enum kmr_ctl_format format)
 {
     uint64_t now_us = kmr_wall_us();
-    int err;
 
     since_us = since_us ? since_us : parse_since("30d");
-    err = kmr_ctl_history_load(history, vm, "lns", since_us, 0);
-    if (!err) {
-        kmr_ctl_availability_report(history->events, since_us, now_us, format);
-    }
-    return err;
+    TRY(kmr_ctl_history_load(history, vm, "lns", since_us, 0));
+    kmr_ctl_availability_report(history->events, since_us, now_us, format);
+    return 0;
 }
 
 /* A VM that kemarid no longer knows still has its history. */
@@ -183,41 +176,57 @@ static kmr_err check_vm(const char *vm)
     return err;
 }
 
+static kmr_err check_options(const struct kmr_ctl_args *args)
+{
+    const char *since = kmr_ctl_command_value(args, "--since");
+    int views = kmr_ctl_command_flag(args, "--verbose") +
+                kmr_ctl_command_flag(args, "--incidents") +
+                kmr_ctl_command_flag(args, "--availability");
+
+    if (since && parse_since(since) == 0) {
+        return kmr_ctl_fail(
+            -EINVAL,
+            "--since needs an age such as 90m, 12h or 30d, or a time such as 2027-01-31 12:00");
+    }
+    if (views > 1) {
+        return kmr_ctl_fail(
+            -EINVAL, "choose one of --incidents, --verbose and --availability");
+    }
+    return 0;
+}
+
+static kmr_err show(struct kmr_ctl_history *history,
+                    const struct kmr_ctl_args *args)
+{
+    const char *since = kmr_ctl_command_value(args, "--since");
+    const char *vm = args->operands[0] ? args->operands[0] : "";
+    uint64_t since_us = since ? parse_since(since) : 0;
+
+    if (*vm) {
+        TRY(check_vm(vm));
+    }
+    if (kmr_ctl_command_flag(args, "--availability")) {
+        return show_availability(history, vm, since_us, args->format);
+    }
+    if (kmr_ctl_command_flag(args, "--incidents") ||
+        (args->format == KMR_CTL_TEXT &&
+         !kmr_ctl_command_flag(args, "--verbose"))) {
+        return show_incidents(history, vm, since_us, args->format);
+    }
+    return show_events(history, vm, since_us, args->format);
+}
+
 static int events_main(const struct kmr_ctl_args *args)
 {
     KMR_CTL_HISTORY_AUTO struct kmr_ctl_history history = { 0 };
-    const char *since = kmr_ctl_command_value(args, "--since");
-    const char *vm = args->operands[0] ? args->operands[0] : "";
-    bool verbose = kmr_ctl_command_flag(args, "--verbose");
-    bool incidents = kmr_ctl_command_flag(args, "--incidents");
-    bool availability = kmr_ctl_command_flag(args, "--availability");
-    uint64_t since_us = since ? parse_since(since) : 0;
-    g_autofree char *error = NULL;
-    int err;
 
-    if (since && since_us == 0) {
-        kmr_ctl_error_exit_status("--since needs an age such as 90m, 12h or "
-                                  "30d, or a time such as 2027-01-31 12:00");
-        return KMR_CTL_USAGE;
-    }
-    if (verbose + incidents + availability > 1) {
-        kmr_ctl_error_exit_status(
-            "choose one of --incidents, --verbose and --availability");
-        return KMR_CTL_USAGE;
-    }
-    incidents |= !verbose && args->format == KMR_CTL_TEXT;
-    err = *vm ? CATCH(&error, check_vm(vm)) : 0;
-    if (!err) {
-        err = CATCH(&error, (availability ? show_availability
-                             : incidents  ? show_incidents
-                                          : show_events)(&history, vm, since_us,
-                                                        args->format));
-    }
+    TRY(kmr_ctl_error_usage(check_options(args)));
+    int err = show(&history, args);
+
     if (history.warning) {
         fprintf(stderr, "kemarictl: %s\n", history.warning);
     }
-    kmr_ctl_error_exit_status(error);
-    return err == -ENOTCONN ? KMR_CTL_NO_KEMARID : err != 0;
+    return kmr_ctl_error_report_call(err);
 }
 
 static const struct kmr_ctl_option events_options[] = {

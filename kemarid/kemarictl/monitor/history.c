@@ -10,9 +10,11 @@
 #include "common/ipc.h"
 #include "kemarictl/monitor/incident.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/client.h"
 #include "state/history_store.h"
 
+#define REQUEST_WORDS 6
 #define RECENT_EVENTS 700u
 #define RECENT_DETAILS 300u
 /* An incident that began this long before a time may have lasted until then. */
@@ -53,47 +55,60 @@ static uint64_t add_page(struct kmr_ctl_history *history, char *page)
     return before_us;
 }
 
+/* Gets a page, to free(), in the history's session with kemarid. */
+static kmr_err fetch_page(struct kmr_ctl_history *history,
+                          const char *const *request, char **ret_page)
+{
+    g_autofree char *page = NULL, *text = NULL;
+    int code = 0;
+
+    if (!history->session) {
+        code = kmr_ipc_open(KMR_CTL_CLIENT_WAIT_MS, &history->session);
+    }
+    if (code == 0) {
+        code = kmr_ipc_session_call(history->session, REQUEST_WORDS, request,
+                                    KMR_CTL_CLIENT_WAIT_MS, &page, &text);
+    }
+    if (code != 0) {
+        g_clear_pointer(&history->session, kmr_ipc_close);
+        return kmr_ctl_fail(code, "%s",
+                            code < 0 ? kmr_ctl_client_strerror(code) : text);
+    }
+    if (*text && !history->warning) {
+        history->warning = g_steal_pointer(&text);
+    }
+    *ret_page = g_steal_pointer(&page);
+    return 0;
+}
+
 kmr_err kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
                              const char *classes, uint64_t since_us,
                              unsigned limit)
 {
-    g_autofree char *since = g_strdup_printf("%" PRIu64, since_us);
+    KMR_CTL_SCRATCH_SCOPE;
     uint64_t before_us = 0;
-    unsigned end;
 
     if (!history->events) {
         history->events =
             g_array_new(false, false, sizeof(struct kmr_history_event));
         history->pages = g_ptr_array_new_with_free_func(free);
     }
-    end = limit ? history->events->len + limit : G_MAXUINT;
-    do {
-        g_autofree char *before = g_strdup_printf("%" PRIu64, before_us);
-        g_autofree char *count =
-            g_strdup_printf("%u", MIN(end - history->events->len,
-                                      KMR_HISTORY_PAGE_MAX));
-        const char *const request[] = { "history", vm,     classes,
-                                        since,     before, count };
-        g_autofree char *out = NULL, *text = NULL;
-        int code = history->session ? 0
-                                    : kmr_ipc_open(KMR_CTL_CLIENT_WAIT_MS,
-                                                   &history->session);
+    unsigned end = limit ? history->events->len + limit : G_MAXUINT;
 
-        if (code == 0) {
-            code = kmr_ipc_session_call(history->session, G_N_ELEMENTS(request),
-                                        request, KMR_CTL_CLIENT_WAIT_MS, &out,
-                                        &text);
-        }
-        if (code != 0) {
-            g_clear_pointer(&history->session, kmr_ipc_close);
-            return kmr_ctl_fail(code, "%s",
-                                code < 0 ? kmr_ctl_client_strerror(code)
-                                         : text);
-        }
-        if (*text && !history->warning) {
-            history->warning = g_steal_pointer(&text);
-        }
-        before_us = add_page(history, g_steal_pointer(&out));
+    do {
+        unsigned count = MIN(end - history->events->len, KMR_HISTORY_PAGE_MAX);
+        const char *const request[REQUEST_WORDS] = {
+            "history",
+            vm,
+            classes,
+            kmr_ctl_text("%" PRIu64, since_us),
+            kmr_ctl_text("%" PRIu64, before_us),
+            kmr_ctl_text("%u", count),
+        };
+        char *page = NULL;
+
+        TRY(fetch_page(history, request, &page));
+        before_us = add_page(history, page);
     } while (before_us != 0 && history->events->len < end);
     history->has_more = before_us != 0;
     /* The sort is stable, so events of the same time keep kemarid's order. */
@@ -104,40 +119,40 @@ kmr_err kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
 /* Details are fetched apart, so that a flood of them hides no failover. */
 static kmr_err load_recent(struct kmr_ctl_history *history, const char *vm)
 {
-    int err = kmr_ctl_history_load(history, vm, "ln", 0, RECENT_EVENTS);
-    bool has_more = history->has_more && history->events->len > 0;
-    uint64_t since_us =
-        has_more ? g_array_index(history->events, struct kmr_history_event, 0)
-                       .time_us
-                 : 0;
+    uint64_t since_us = 0;
 
-    err =
-        err ? err
-            : kmr_ctl_history_load(history, vm, "d", since_us, RECENT_DETAILS);
+    TRY(kmr_ctl_history_load(history, vm, "ln", 0, RECENT_EVENTS));
+    bool has_more = history->has_more && history->events->len > 0;
+
+    if (has_more) {
+        since_us =
+            g_array_index(history->events, struct kmr_history_event, 0).time_us;
+    }
+    TRY(kmr_ctl_history_load(history, vm, "d", since_us, RECENT_DETAILS));
     history->has_more = has_more;
-    return err;
+    return 0;
 }
 
-GPtrArray *kmr_ctl_history_incidents(struct kmr_ctl_history *history,
-                                     const char *vm, uint64_t since_us,
-                                     int *ret_err)
+kmr_err kmr_ctl_history_incidents(struct kmr_ctl_history *history,
+                                  const char *vm, uint64_t since_us,
+                                  GPtrArray **ret_incidents)
 {
     g_autoptr(GHashTable) seen = g_hash_table_new(g_str_hash, g_str_equal);
-    GPtrArray *all, *wanted;
     double cut_s = 0;
 
-    *ret_err = since_us == 0
-                   ? load_recent(history, vm)
-                   : kmr_ctl_history_load(history, vm, "ldn",
-                                          since_us - MIN(since_us, LEAD_US), 0);
-    if (*ret_err) {
-        return NULL;
+    if (since_us == 0) {
+        TRY(load_recent(history, vm));
+    } else {
+        TRY(kmr_ctl_history_load(history, vm, "ldn",
+                                 since_us - MIN(since_us, LEAD_US), 0));
     }
     if (history->has_more) {
         cut_s = kmr_ctl_incident_seconds((void *)history->events->data) + CUT_S;
     }
-    all = kmr_ctl_incident_group(history->events, kmr_wall_us());
-    wanted = g_ptr_array_new_with_free_func(g_free);
+    g_autoptr(GPtrArray) all =
+        kmr_ctl_incident_group(history->events, kmr_wall_us());
+    GPtrArray *wanted = g_ptr_array_new_with_free_func(g_free);
+
     for (unsigned i = 0; i < all->len; i++) {
         const struct kmr_incident *incident = all->pdata[i];
         bool is_cut = incident->start_s < cut_s &&
@@ -149,18 +164,17 @@ GPtrArray *kmr_ctl_history_incidents(struct kmr_ctl_history *history,
             g_ptr_array_add(wanted, g_steal_pointer(&all->pdata[i]));
         }
     }
-    g_ptr_array_unref(all);
-    return wanted;
+    *ret_incidents = wanted;
+    return 0;
 }
 
 json_t *kmr_ctl_history_recent_json(unsigned count)
 {
     KMR_CTL_HISTORY_AUTO struct kmr_ctl_history history = { 0 };
     json_t *list = json_array();
-    int err;
-    g_autoptr(GPtrArray) incidents =
-        QUIETLY(kmr_ctl_history_incidents(&history, "", 0, &err));
+    g_autoptr(GPtrArray) incidents = NULL;
 
+    QUIETLY(kmr_ctl_history_incidents(&history, "", 0, &incidents));
     for (unsigned i = 0; incidents && i < incidents->len; i++) {
         if (incidents->len - i <= count) {
             json_array_append_new(list,

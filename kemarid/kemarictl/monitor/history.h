@@ -34,13 +34,13 @@ kmr_err kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
                              unsigned limit);
 
 /*
- * Loads the events of `vm` or of all VMs, and returns their incidents
- * (incident_json.h), or NULL after an error. With a `since_us` of 0, these are
+ * Loads the events of `vm` or of all VMs, and gets their incidents
+ * (incident_json.h), to g_ptr_array_unref(). With a `since_us` of 0, these are
  * only the recent ones, which takes the same time however long the history is.
  */
-GPtrArray *kmr_ctl_history_incidents(struct kmr_ctl_history *history,
-                                     const char *vm, uint64_t since_us,
-                                     int *ret_err);
+kmr_err kmr_ctl_history_incidents(struct kmr_ctl_history *history,
+                                  const char *vm, uint64_t since_us,
+                                  GPtrArray **ret_incidents);
 
 /* Returns a new array of the last incidents. After an error, it is empty. */
 json_t *kmr_ctl_history_recent_json(unsigned count);

@@ -250,12 +250,11 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
 static void add_notice(struct history *history, const struct event *e)
 {
     struct guest unrelated = { 0 };
-    bool is_notice = equals(e->from, "disk") || equals(e->from, "network") ||
-                     equals(e->from, "memory") ||
-                     equals(e->from, "checkpoints") ||
-                     equals(e->from, "spare") || equals(e->from, "migration") ||
-                     equals(e->from, "quorum") || equals(e->from, "storage") ||
-                     equals(e->from, "progress") || equals(e->from, "guest");
+    static const char *const subjects[] = {
+        "disk",   "network", "memory",   "checkpoints", "spare", "migration",
+        "quorum", "storage", "progress", "guest",       NULL,
+    };
+    bool is_notice = g_strv_contains(subjects, e->from);
 
     begin_incident(history, &unrelated,
                    is_notice ? KMR_INCIDENT_NOTICE : KMR_INCIDENT_HEALTH, e)

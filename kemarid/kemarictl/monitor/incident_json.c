@@ -265,6 +265,9 @@ void kmr_ctl_incident_print(const struct kmr_incident *incident)
 
 static const char *severity_of(const struct kmr_incident *incident)
 {
+    static const char *const bad_outcomes[] = {
+        "lost", "failed", "fenced", "yellow", "unreachable", "bad-sector", NULL,
+    };
     bool guest_is_down =
         incident->running_s == 0 &&
         (incident->kind == KMR_INCIDENT_FAILOVER ||
@@ -277,12 +280,8 @@ static const char *severity_of(const struct kmr_incident *incident)
     }
     if (incident->kind == KMR_INCIDENT_FAILOVER ||
         incident->kind == KMR_INCIDENT_STANDBY_LOSS ||
-        g_strcmp0(incident->outcome, "lost") == 0 ||
-        g_strcmp0(incident->outcome, "failed") == 0 ||
-        g_strcmp0(incident->outcome, "fenced") == 0 ||
-        g_strcmp0(incident->outcome, "yellow") == 0 ||
-        g_strcmp0(incident->outcome, "unreachable") == 0 ||
-        g_strcmp0(incident->outcome, "bad-sector") == 0 ||
+        (incident->outcome &&
+         g_strv_contains(bad_outcomes, incident->outcome)) ||
         (incident->kind == KMR_INCIDENT_HEALTH && incident->vm[0])) {
         return "warning";
     }

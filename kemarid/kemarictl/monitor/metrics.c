@@ -64,6 +64,15 @@ static void print_sample(const char *name, const struct kmr_info_pair *pair,
     printf("} %.12g\n", number);
 }
 
+/* Prints a family with one sample for each `pair`, which `value` may use. */
+#define PRINT_EACH(pair, pairs, name, type, help, value)           \
+    do {                                                           \
+        print_family(name, type, help);                            \
+        KMR_INFO_EACH(pair, pairs) {                               \
+            print_sample(name, pair, NULL, NULL, (double)(value)); \
+        }                                                          \
+    } while (0)
+
 /* Prints the quantiles, which are in microseconds, in seconds. */
 static void print_quantiles(const char *name, const struct kmr_info_pair *pair,
                             const struct kmr_info_quantiles *us)
@@ -109,22 +118,16 @@ static void print_emulators(struct kmr_info_pair **pairs)
                          1);
         }
     }
-    print_family("kemari_vm_emulator_outdated", "gauge",
-                 "Whether a newer QEMU is installed than the VM uses.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_emulator_outdated", pair, NULL, NULL,
-                     kmr_ctl_pair_status_is_outdated(pair));
-    }
+    PRINT_EACH(pair, pairs, "kemari_vm_emulator_outdated", "gauge",
+               "Whether a newer QEMU is installed than the VM uses.",
+               kmr_ctl_pair_status_is_outdated(pair));
 }
 
 static void print_spares(struct kmr_info_pair **pairs)
 {
-    print_family("kemari_vm_spare_missing", "gauge",
-                 "Whether the VM should have a spare, and none follows it.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_spare_missing", pair, NULL, NULL,
-                     kmr_ctl_pair_status_lacks_spare(pair));
-    }
+    PRINT_EACH(pair, pairs, "kemari_vm_spare_missing", "gauge",
+               "Whether the VM should have a spare, and none follows it.",
+               kmr_ctl_pair_status_lacks_spare(pair));
     print_family("kemari_vm_spare_lag_seconds", "gauge",
                  "Age of the oldest change that the spare may lack.");
     KMR_INFO_EACH(pair, pairs) {
@@ -148,40 +151,24 @@ static void print_vms(struct kmr_info_pair **pairs)
         }
         print_sample("kemari_vm_state", pair, "state", "unknown", pair->stale);
     }
-    print_family("kemari_vm_verdict", "gauge",
-                 "Monitoring verdict: 0 OK, 1 no usable standby, 2 down, "
-                 "3 unknown.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_verdict", pair, NULL, NULL,
-                     kmr_ctl_root_cause_guest_verdict(pair));
-    }
-    print_family(
-        "kemari_vm_critical_nodes", "gauge",
-        "Number of nodes whose failure would stop the protected guest.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_critical_nodes", pair, NULL, NULL,
-                     (double)kmr_info_count(pair->critical_nodes));
-    }
-    print_family("kemari_vm_unmet_preconditions", "gauge",
-                 "Number of preconditions of protection that do not hold.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_unmet_preconditions", pair, NULL, NULL,
-                     (double)kmr_info_count(pair->unmet));
-    }
-    print_family("kemari_vm_unprotected_seconds_total", "counter",
-                 "Time for which the guest has run without a standby.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_unprotected_seconds_total", pair, NULL, NULL,
-                     (double)pair->unprotected_ms / 1e3);
-    }
-    print_family("kemari_vm_network_fault", "gauge",
-                 "Whether the primary or the standby is disconnected from the "
-                 "guest's network.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_network_fault", pair, NULL, NULL,
-                     *pair->network.reason != '\0' &&
-                         !kmr_ctl_pair_status_network_is(pair, "unchecked"));
-    }
+    PRINT_EACH(pair, pairs, "kemari_vm_verdict", "gauge",
+               "Monitoring verdict: 0 OK, 1 no usable standby, 2 down, "
+               "3 unknown.",
+               kmr_ctl_root_cause_guest_verdict(pair));
+    PRINT_EACH(pair, pairs, "kemari_vm_critical_nodes", "gauge",
+               "Number of nodes whose failure would stop the protected guest.",
+               kmr_info_count(pair->critical_nodes));
+    PRINT_EACH(pair, pairs, "kemari_vm_unmet_preconditions", "gauge",
+               "Number of preconditions of protection that do not hold.",
+               kmr_info_count(pair->unmet));
+    PRINT_EACH(pair, pairs, "kemari_vm_unprotected_seconds_total", "counter",
+               "Time for which the guest has run without a standby.",
+               (double)pair->unprotected_ms / 1e3);
+    PRINT_EACH(pair, pairs, "kemari_vm_network_fault", "gauge",
+               "Whether the primary or the standby is disconnected from the "
+               "guest's network.",
+               *pair->network.reason != '\0' &&
+                   !kmr_ctl_pair_status_network_is(pair, "unchecked"));
     print_family("kemari_vm_node", "gauge", "Node that runs the VM; always 1.");
     KMR_INFO_EACH(pair, pairs) {
         if (pair->primary.present) {
@@ -190,12 +177,9 @@ static void print_vms(struct kmr_info_pair **pairs)
     }
     print_emulators(pairs);
     print_spares(pairs);
-    print_family("kemari_vm_checkpoints_total", "counter",
-                 "Number of checkpoints since protection started.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_checkpoints_total", pair, NULL, NULL,
-                     (double)pair->checkpoints);
-    }
+    PRINT_EACH(pair, pairs, "kemari_vm_checkpoints_total", "counter",
+               "Number of checkpoints since protection started.",
+               pair->checkpoints);
     print_family("kemari_vm_lag_seconds", "gauge",
                  "Age of the standby's latest checkpoint.");
     KMR_INFO_EACH(pair, pairs) {
@@ -204,39 +188,24 @@ static void print_vms(struct kmr_info_pair **pairs)
                          (double)pair->lag_ms / 1e3);
         }
     }
-    print_family("kemari_vm_throttled_ratio", "gauge",
-                 "Fraction of the last second for which the guest was paused "
-                 "because it dirties memory too fast.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_throttled_ratio", pair, NULL, NULL,
-                     (double)pair->throttle / 100);
-    }
-    print_family(
-        "kemari_vm_kept_replicas", "gauge",
-        "Number of diverged replicas that await an administrator's decision.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_kept_replicas", pair, NULL, NULL,
-                     (double)pair->replicated_disks.kept);
-    }
-    print_family("kemari_vm_filesystem_used_ratio", "gauge",
-                 "Usage of the fullest file system of this node's replica.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_filesystem_used_ratio", pair, NULL, NULL,
-                     (double)pair->used_percent / 100);
-    }
-    print_family("kemari_vm_unreadable_bytes", "gauge",
-                 "Size of the sectors that no replica can supply.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_unreadable_bytes", pair, NULL, NULL,
-                     (double)kmr_ctl_pair_status_unreadable_bytes(pair));
-    }
+    PRINT_EACH(pair, pairs, "kemari_vm_throttled_ratio", "gauge",
+               "Fraction of the last second for which the guest was paused "
+               "because it dirties memory too fast.",
+               (double)pair->throttle / 100);
+    PRINT_EACH(
+        pair, pairs, "kemari_vm_kept_replicas", "gauge",
+        "Number of diverged replicas that await an administrator's decision.",
+        pair->replicated_disks.kept);
+    PRINT_EACH(pair, pairs, "kemari_vm_filesystem_used_ratio", "gauge",
+               "Usage of the fullest file system of this node's replica.",
+               (double)pair->used_percent / 100);
+    PRINT_EACH(pair, pairs, "kemari_vm_unreadable_bytes", "gauge",
+               "Size of the sectors that no replica can supply.",
+               kmr_ctl_pair_status_unreadable_bytes(pair));
     print_verify(pairs);
-    print_family("kemari_vm_backup_timestamp_seconds", "gauge",
-                 "Time when the last successful backup began, or 0.");
-    KMR_INFO_EACH(pair, pairs) {
-        print_sample("kemari_vm_backup_timestamp_seconds", pair, NULL, NULL,
-                     (double)kmr_ctl_last_backup_get(pair->name));
-    }
+    PRINT_EACH(pair, pairs, "kemari_vm_backup_timestamp_seconds", "gauge",
+               "Time when the last successful backup began, or 0.",
+               kmr_ctl_last_backup_get(pair->name));
     print_family("kemari_vm_freeze_seconds", "summary",
                  "Time for which a checkpoint pauses the guest, over the last "
                  "1024 checkpoints.");
@@ -366,9 +335,8 @@ static int metrics_main(const struct kmr_ctl_args *args)
         KMR_INFO_APPEND(status->pool, status->diagnosis,
                         kmr_ctl_condition_of_error(status->pool, err));
     }
-    print_family("kemari_up", "gauge",
-                 "Whether kemarid responds on this node.");
-    printf("kemari_up %d\n", status->present);
+    print_flag("kemari_up", status->present,
+               "Whether kemarid responds on this node.");
     if (status->present) {
         struct kmr_info_pair **pairs = NULL;
         g_autofree char *votes = kmr_ctl_critical_nodes_query_votes();

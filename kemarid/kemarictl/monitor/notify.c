@@ -16,6 +16,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/client.h"
 
 #define COMMAND_TIMEOUT_S 30
@@ -54,10 +55,9 @@ static void on_ended(const struct kmr_child_result *result, void *user)
 static bool deliver(struct run *run, const json_t *message)
 {
     g_autofree char *json = json_dumps(message, JSON_COMPACT);
-    g_autofree char *input = g_strconcat(json, "\n", NULL);
     const struct kmr_child_spec spec = {
         .argv = KMR_ARGV("/bin/sh", "-c", run->command),
-        .input = input,
+        .input = kmr_ctl_text("%s\n", json),
         .timeout_ms = COMMAND_TIMEOUT_S * 1000,
         .out_max = OUTPUT_MAX,
     };
@@ -69,11 +69,18 @@ static bool deliver(struct run *run, const json_t *message)
     return run->ok;
 }
 
-static kmr_err record_delivery(const json_t *message, const char *time_us)
+/* Records a delivery in the history, so that no node repeats it. */
+static kmr_err send_one(struct run *run, json_t *message)
 {
-    g_autofree char *text =
-        g_strconcat("sent as ", kmr_ctl_json_str(message, "id"), NULL);
+    const char *time_us =
+        kmr_ctl_text("%lld", kmr_ctl_json_int(message, "time_us"));
+    const char *text =
+        kmr_ctl_text("sent as %s", kmr_ctl_json_str(message, "id"));
 
+    json_object_del(message, "time_us");
+    if (!deliver(run, message)) {
+        return 0;
+    }
     return kmr_ctl_client_call(KMR_ARGV("record", "notify",
                                         kmr_ctl_json_str(message, "type"),
                                         kmr_ctl_json_str(message, "vm"),
@@ -88,38 +95,29 @@ static kmr_err send_due(struct run *run)
     json_auto_t *messages = NULL;
     bool pending;
     size_t i = 0;
-    int err = 0;
 
     TRY(kmr_ctl_history_load(
         &history, "", "l",
         now_us - MIN(now_us, KMR_CTL_NOTIFICATION_AGE_MAX_US + LEAD_US), 0));
     messages = kmr_ctl_notification_list(history.events, now_us, &pending);
-    for (; i < json_array_size(messages) && !err && !run->timed_out &&
-           run->failures < FAILURES_MAX && kmr_now_ms() < end_ms;
-         i++) {
-        json_t *message = json_array_get(messages, i);
-        g_autofree char *time_us =
-            g_strdup_printf("%lld", kmr_ctl_json_int(message, "time_us"));
-
-        json_object_del(message, "time_us");
-        if (deliver(run, message)) {
-            err = record_delivery(message, time_us);
-        }
+    while (i < json_array_size(messages) && !run->timed_out &&
+           run->failures < FAILURES_MAX && kmr_now_ms() < end_ms) {
+        TRY(send_one(run, json_array_get(messages, i++)));
     }
-    if (!err && run->failures == 0) {
+    if (run->failures == 0) {
         printf("%s %s\n", i > 0 ? "sent" : "",
                pending || i < json_array_size(messages) ? "pending" : "");
     }
-    return err;
+    return 0;
 }
 
 static int send_main(const struct kmr_ctl_args *args)
 {
     struct run run = { 0 };
-    g_autofree char *error = NULL;
 
     if (!fgets(run.command, sizeof(run.command), stdin)) {
-        return kmr_ctl_error_exit_status("the input has no command");
+        return kmr_ctl_error_report(
+            kmr_ctl_fail(-EINVAL, "the input has no command"));
     }
     if (kmr_ctl_command_flag(args, "--test")) {
         json_auto_t *message =
@@ -128,8 +126,8 @@ static int send_main(const struct kmr_ctl_args *args)
         if (deliver(&run, message)) {
             puts("sent");
         }
-    } else if (CATCH(&error, send_due(&run)) != 0) {
-        return kmr_ctl_error_exit_status(error);
+    } else {
+        TRY(kmr_ctl_error_report(send_due(&run)));
     }
     return run.failures > 0 ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
 }
@@ -150,17 +148,15 @@ KMR_CTL_COMMAND(send_notifications) = {
 
 static int notify_main(const struct kmr_ctl_args *args)
 {
-    g_autofree char *error = NULL;
-    int err = CATCH(&error, kmr_ctl_client_call(KMR_ARGV("notify"),
-                                                COMMAND_TIMEOUT_S * 1000 +
-                                                    KMR_CTL_CLIENT_WAIT_MS,
-                                                NULL));
+    int err =
+        kmr_ctl_client_call(KMR_ARGV("notify"),
+                            COMMAND_TIMEOUT_S * 1000 + KMR_CTL_CLIENT_WAIT_MS,
+                            NULL);
 
     if (!err && args->format == KMR_CTL_TEXT) {
         puts("notify_command has accepted a test message.");
     }
-    kmr_ctl_error_exit_status(error);
-    return err == -ENOTCONN ? KMR_CTL_NO_KEMARID : err != 0;
+    return kmr_ctl_error_report_call(err);
 }
 
 KMR_CTL_COMMAND(notify) = {

@@ -68,6 +68,18 @@ int kmr_ctl_error_report(int err)
     return kmr_ctl_error_exit_status(err ? kmr_ctl_last_error() : NULL);
 }
 
+int kmr_ctl_error_usage(int err)
+{
+    return kmr_ctl_error_report(err) ? KMR_CTL_USAGE : KMR_CTL_SUCCESS;
+}
+
+int kmr_ctl_error_report_call(int err)
+{
+    int status = kmr_ctl_error_report(err);
+
+    return err == -ENOTCONN ? KMR_CTL_NO_KEMARID : status;
+}
+
 int kmr_ctl_error_exit_status(const char *error)
 {
     if (!error) {

@@ -67,6 +67,12 @@ const char *kmr_ctl_last_error(void);
 /* Prints the last error and returns KMR_CTL_FAILED, unless `err` is 0. */
 int kmr_ctl_error_report(int err);
 
+/* Does the same, but with the exit status of a usage error. */
+int kmr_ctl_error_usage(int err);
+
+/* Does the same, but returns KMR_CTL_NO_KEMARID for -ENOTCONN. */
+int kmr_ctl_error_report_call(int err);
+
 /* Prints `error` and returns KMR_CTL_FAILED, or returns 0 if it is NULL. */
 int kmr_ctl_error_exit_status(const char *error);
 

@@ -25,12 +25,6 @@
 /* posix_spawn() cannot set the signal for the parent's death. */
 #define DIE_WITH_PARENT KMR_ARGV("setpriv", "--pdeathsig", "KILL", "--")
 
-struct run {
-    const char *name;
-    char **ret_out;
-    int result;
-};
-
 struct kmr_ctl_program_job {
     char *name, *out, *error;
     int result;
@@ -85,29 +79,55 @@ static kmr_err evaluate(const char *name, const struct kmr_child_result *result)
 
 static void on_done(const struct kmr_child_result *result, void *user)
 {
-    struct run *run = user;
+    struct kmr_ctl_program_job *job = user;
 
-    run->result = evaluate(run->name, result);
-    if (run->result == 0 && run->ret_out) {
-        *run->ret_out = g_strdup(result->out);
+    job->result = CATCH(&job->error, evaluate(job->name, result));
+    job->out = job->result == 0 ? g_strdup(result->out) : NULL;
+    job->done = true;
+    if (job->awaited) {
+        kmr_loop_stop();
     }
 }
 
-kmr_err kmr_ctl_program_run(const char *const *argv, const char *input,
-                            uint32_t timeout_ms, char **ret_out)
+/* Starts the job's child. With `blocks`, this also waits for its end. */
+static kmr_err spawn(struct kmr_ctl_program_job *job, const char *const *argv,
+                     const char *input, uint32_t timeout_ms, bool blocks)
 {
     g_auto(GStrv) words = join(DIE_WITH_PARENT, argv);
     struct kmr_child_spec spec = { .argv = (const char *const *)words,
                                    .input = input,
                                    .timeout_ms = timeout_ms,
                                    .out_max = OUTPUT_MAX };
-    struct run run = { .name = argv[0], .ret_out = ret_out };
-    int err = 0;
 
     TRY(require_program(argv[0]));
-    err = kmr_child_run(&spec, on_done, &run);
+    int err = blocks ? kmr_child_run(&spec, on_done, job)
+                     : kmr_child_start(&spec, on_done, job, NULL);
+
     return err ? kmr_ctl_fail(err, "cannot run %s: %s", argv[0], strerror(-err))
-               : run.result;
+               : 0;
+}
+
+static struct kmr_ctl_program_job *new_job(const char *const *argv,
+                                           const char *input,
+                                           uint32_t timeout_ms, bool blocks)
+{
+    struct kmr_ctl_program_job *job = g_new0(struct kmr_ctl_program_job, 1);
+
+    job->name = g_strdup(argv[0]);
+    int err = CATCH(&job->error, spawn(job, argv, input, timeout_ms, blocks));
+
+    if (err) {
+        job->result = err;
+        job->done = true;
+    }
+    return job;
+}
+
+kmr_err kmr_ctl_program_run(const char *const *argv, const char *input,
+                            uint32_t timeout_ms, char **ret_out)
+{
+    return kmr_ctl_program_await(new_job(argv, input, timeout_ms, true),
+                                 ret_out);
 }
 
 static kmr_err run_virsh(const char *const *args, const char *input,
@@ -209,52 +229,24 @@ kmr_err kmr_ctl_program_virsh_lists(const char *const *args, const char *name)
     return 0;
 }
 
-static void on_job_done(const struct kmr_child_result *result, void *user)
-{
-    struct kmr_ctl_program_job *job = user;
-
-    job->result = CATCH(&job->error, evaluate(job->name, result));
-    job->out = job->result == 0 ? g_strdup(result->out) : NULL;
-    job->done = true;
-    if (job->awaited) {
-        kmr_loop_stop();
-    }
-}
-
 struct kmr_ctl_program_job *kmr_ctl_program_start(const char *const *argv,
                                                   uint32_t timeout_ms)
 {
-    g_auto(GStrv) words = join(DIE_WITH_PARENT, argv);
-    struct kmr_child_spec spec = { .argv = (const char *const *)words,
-                                   .timeout_ms = timeout_ms,
-                                   .out_max = OUTPUT_MAX };
-    struct kmr_ctl_program_job *job = g_new0(struct kmr_ctl_program_job, 1);
-
-    job->name = g_strdup(argv[0]);
-    job->result = CATCH(&job->error, require_program(argv[0]));
-    if (job->result == 0) {
-        job->result = kmr_child_start(&spec, on_job_done, job, NULL);
-    }
-    job->done = job->result != 0;
-    return job;
+    return new_job(argv, NULL, timeout_ms, false);
 }
 
 kmr_err kmr_ctl_program_await(struct kmr_ctl_program_job *job, char **ret_out)
 {
-    int err;
-
     job->awaited = true;
     while (!job->done) {
         kmr_loop_run();
     }
-    err = job->result;
-    if (err == 0) {
-        *ret_out = job->out;
-    } else if (job->error) {
-        err = kmr_ctl_fail(err, "%s", job->error);
-    } else {
-        err = kmr_ctl_fail(err, "cannot run %s: %s", job->name, strerror(-err));
+    int err = job->result ? kmr_ctl_fail(job->result, "%s", job->error) : 0;
+
+    if (!err && ret_out) {
+        *ret_out = g_steal_pointer(&job->out);
     }
+    g_free(job->out);
     g_free(job->name);
     g_free(job->error);
     g_free(job);
@@ -274,11 +266,9 @@ kmr_err kmr_ctl_program_foreground(const char *const *argv)
     g_auto(GStrv) words = join(DIE_WITH_PARENT, argv);
     g_autoptr(GError) error = NULL;
     struct kmr_child_result result = { .err = "" };
-    int status, err = require_program(argv[0]);
+    int status;
 
-    if (err) {
-        return err;
-    }
+    TRY(require_program(argv[0]));
     fflush(stdout);
     if (!g_spawn_sync(NULL, words, NULL,
                       G_SPAWN_SEARCH_PATH | G_SPAWN_CHILD_INHERITS_STDIN, NULL,

@@ -148,18 +148,17 @@ static int forward(const char *command, const struct kmr_ctl_args *args,
     append_words(request, args->options);
     *ret_failed = true;
     if (request->len > REQUEST_MAX) {
-        fprintf(stderr, "kemarictl: the arguments exceed %d bytes\n",
-                REQUEST_MAX);
-        return KMR_CTL_USAGE;
+        return kmr_ctl_error_usage(
+            kmr_ctl_fail(-E2BIG, "the arguments exceed %d bytes", REQUEST_MAX));
     }
     err = exchange(request, reply);
     if (err == -ENOTCONN) {
         return -1;
     }
     if (err) {
-        kmr_ctl_error_exit_status("kemarid did not answer in time, or serves "
-                                  "too many readers; try again");
-        return KMR_CTL_NO_KEMARID;
+        return kmr_ctl_error_report_call(kmr_ctl_fail(
+            -ENOTCONN,
+            "kemarid did not answer in time, or serves too many readers; try again"));
     }
     trailer = strchr(reply->str, '\0') + 1;
     printf("%s%s", heading, reply->str);
@@ -189,16 +188,23 @@ int kmr_ctl_reading_forward(const struct kmr_ctl_args *args)
 
 /* ---- kemarid's child ---- */
 
-static int run_reading(const struct kmr_ctl_args *args)
+static kmr_err check_reading(const struct kmr_ctl_args *args)
 {
     if (!only_reads(args->command->name, args)) {
-        return kmr_ctl_error_exit_status(
-            "permission denied: the group " KMR_READERS_GROUP " may only look");
+        return kmr_ctl_fail(-EPERM,
+                            "permission denied: the group " KMR_READERS_GROUP
+                            " may only look");
     }
     /* The name becomes part of XPaths and paths. */
     if (args->operands[0] && !kmr_text_is_name(args->operands[0])) {
-        return kmr_ctl_error_exit_status("invalid VM name");
+        return kmr_ctl_fail(-EINVAL, "invalid VM name");
     }
+    return 0;
+}
+
+static int run_reading(const struct kmr_ctl_args *args)
+{
+    TRY(kmr_ctl_error_report(check_reading(args)));
     return args->command->main(args);
 }
 
@@ -213,8 +219,7 @@ static int run_request(void)
     complete = read_all(STDIN_FILENO, REQUEST_MAX, request);
     alarm(0);
     if (!complete || request->len == 0 || request->str[request->len - 1]) {
-        kmr_ctl_error_exit_status("malformed request");
-        return KMR_CTL_USAGE;
+        return kmr_ctl_error_usage(kmr_ctl_fail(-EINVAL, "malformed request"));
     }
     for (size_t at = 0; at < request->len;
          at += strlen(request->str + at) + 1) {
@@ -238,7 +243,8 @@ static int serve_main(const struct kmr_ctl_args *args)
     if (errors < 0 || send(STDIN_FILENO, GREETING, 1, 0) != 1 ||
         dup2(STDIN_FILENO, STDOUT_FILENO) < 0 ||
         dup2(errors, STDERR_FILENO) < 0) {
-        return kmr_ctl_error_exit_status("the input is no reader's connection");
+        return kmr_ctl_error_report(
+            kmr_ctl_fail(-ENOTSOCK, "the input is no reader's connection"));
     }
     status = run_request();
     g_string_printf(trailer, "%c%c", '\0', status);

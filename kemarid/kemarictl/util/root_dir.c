@@ -29,36 +29,35 @@ static kmr_err fail(const char *verb, const char *path, const char *name)
  */
 static kmr_err require_root(int fd, bool above)
 {
-    g_autofree char *path = NULL;
+    g_autofree char *path = g_file_read_link(KMR_CTL_FD_PATH(fd), NULL);
     struct stat status;
-    int err = fstat(fd, &status) == 0 ? 0 : -errno;
 
-    if (!err && status.st_uid == 0 &&
-        (!(status.st_mode & (S_IWGRP | S_IWOTH)) ||
-         (above && (status.st_mode & S_ISVTX)))) {
-        return 0;
+    if (fstat(fd, &status) != 0) {
+        return fail("check", path, NULL);
     }
-    path = g_file_read_link(KMR_CTL_FD_PATH(fd), NULL);
-    return err ? kmr_ctl_error_file("check", path, err)
-               : kmr_ctl_fail(
-                     -EPERM,
-                     "users other than root can write to %s; use another "
-                     "directory or, if you trust its content, run: chown root "
-                     "%s && chmod go-w %s",
-                     path, path, path);
+    bool is_shared = status.st_mode & (S_IWGRP | S_IWOTH);
+    bool is_sticky = status.st_mode & S_ISVTX;
+
+    if (status.st_uid != 0 || (is_shared && !(above && is_sticky))) {
+        return kmr_ctl_fail(
+            -EPERM,
+            "users other than root can write to %s; use another directory or, if you trust its content, run: chown root %s && chmod go-w %s",
+            path, path, path);
+    }
+    return 0;
 }
 
 /* Checks the directory `fd` and each one above it. */
 static kmr_err require_root_upward(int fd, bool above)
 {
     g_autofree char *path = g_file_read_link(KMR_CTL_FD_PATH(fd), NULL);
-    KMR_CTL_FD_AUTO int parent = -1;
-    int err = require_root(fd, above);
 
-    if (err || g_strcmp0(path, "/") == 0) {
-        return err;
+    TRY(require_root(fd, above));
+    if (g_strcmp0(path, "/") == 0) {
+        return 0;
     }
-    parent = openat(fd, "..", O_PATH | O_CLOEXEC);
+    KMR_CTL_FD_AUTO int parent = openat(fd, "..", O_PATH | O_CLOEXEC);
+
     return parent < 0 ? fail("open", path, "..")
                       : require_root_upward(parent, true);
 }
@@ -66,10 +65,12 @@ static kmr_err require_root_upward(int fd, bool above)
 static kmr_err open_directory(const char *path, bool above)
 {
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_RDONLY | O_DIRECTORY);
-    int err = fd < 0 ? kmr_ctl_error_file("open", path, fd)
-                     : require_root_upward(fd, above);
 
-    return err ? err : kmr_ctl_fd_steal(&fd);
+    if (fd < 0) {
+        return kmr_ctl_error_file("open", path, fd);
+    }
+    TRY(require_root_upward(fd, above));
+    return kmr_ctl_fd_steal(&fd);
 }
 
 kmr_err kmr_ctl_root_dir_check(const char *path, char **ret_path)

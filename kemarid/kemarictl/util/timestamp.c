@@ -56,10 +56,12 @@ unsigned kmr_ctl_timestamp_duration_s(const char *text, unsigned max_s)
 {
     char *unit;
     guint64 count = g_ascii_strtoull(text, &unit, 10);
-    unsigned unit_s = strcmp(unit, "s") == 0   ? 1
-                      : strcmp(unit, "m") == 0 ? 60
-                      : strcmp(unit, "h") == 0 ? 3600
-                                               : 0;
+    static const char *const units[] = { "s", "m", "h", NULL };
 
-    return unit_s && count <= max_s / unit_s ? (unsigned)count * unit_s : 0;
+    for (unsigned i = 0, unit_s = 1; units[i]; i++, unit_s *= 60) {
+        if (strcmp(unit, units[i]) == 0 && count <= max_s / unit_s) {
+            return (unsigned)count * unit_s;
+        }
+    }
+    return 0;
 }
