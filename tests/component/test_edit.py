@@ -113,6 +113,19 @@ def test_file_from_windows_is_defined(create, encoding):
     assert domain().findtext("title") == "Büro"
 
 
+@pytest.mark.parametrize("code", [0x0d, 0x09, 0x85])
+def test_control_character_in_a_new_name_is_refused(create, code):
+    set_status(runs=False)
+    path, cib = Path("/run/new.xml"), Path("/run/cib.xml").read_text()
+    path.write_text(DOMAIN.format(name=f"web&#{code};", number=3, more="",
+                                  mac="52:54:00:00:00:03"))
+    name = f"web{chr(code)}"
+    for words in (["define", path], ["domrename", "vm0", name],
+                  ["recover", "vm0", "/run", f"--as={name}"]):
+        assert f"control character U+{code:04X}" in kemarictl(*words, status=1)
+    assert Path("/run/cib.xml").read_text() == cib
+
+
 def test_size_is_changed_everywhere(create):
     create("<currentMemory unit='MiB'>128</currentMemory>"
            "<vcpu current='2'>4</vcpu><cpu>"
