@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """All commands in any order; see tests/kmrtest/administrator/README.md."""
 
+import fcntl
 import os
 from pathlib import Path
 
@@ -21,11 +22,17 @@ STEPS = int(os.environ.get("KEMARI_SESSION_STEPS", 75))
 def tally(pytestconfig):
     """The counts of all sessions that share the results directory."""
     path = pytestconfig.option.results / "administrator.json"
-    tally = Tally()
+    tally, earlier = Tally(), Tally()
     if path.exists():
-        tally.add(path)
+        earlier.add(path)
+    tally.known_pairs = set(earlier.pairs)
     yield tally
-    tally.save(path)
+    # Another session may have ended meanwhile.
+    with open(path.with_suffix(".lock"), "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if path.exists():
+            tally.add(path)
+        tally.save(path)
 
 
 @pytest.fixture

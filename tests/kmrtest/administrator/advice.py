@@ -19,6 +19,8 @@ PCS = re.compile(r"pcs resource (enable|disable)")
 # These commands need an editor or a further argument, or change nothing.
 UNUSABLE = re.compile(r"kemarictl (edit|status|events|doctor|console|notify)"
                       r"|\b[A-Z]{3,}\b")
+# The status may also advise these commands of pcs.
+PCS_LINE = re.compile(r"pcs (constraint|node|property|resource (?!delete))")
 REPAIRS = ("move-aside", "empty-image")
 DESTRUCTIVE = ("discard", "force-boot", "force-quorum", "restore",
                "site promote", "undefine --remove-all-storage")
@@ -76,5 +78,11 @@ def in_status(world):
     texts = [choice for each in world.replicas for choice in each["choices"]]
     return _commands("\n".join(texts), world.nodes[0]) + [
         _step(each["command_node"] or world.nodes[0], each["command"])
-        for each in world.conditions if each["command"].startswith("kemarictl")
+        for each in world.conditions
+        if (each["command"].startswith("kemarictl")
+            or PCS_LINE.match(each["command"]))
         and not UNUSABLE.search(each["command"])]
+
+
+def is_in_status(step, world):
+    return Step(step.node, step.command) in in_status(world)

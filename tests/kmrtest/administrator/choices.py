@@ -11,9 +11,9 @@ import random
 import re
 import shlex
 
-from kmrtest.administrator import advice, effects
+from kmrtest.administrator import advice, effects, pacemaker
 from kmrtest.administrator.step import CONSENT, Step
-from kmrtest.administrator.world import ROOT
+from kmrtest.administrator.world import ROOT, SERVICE, disks_in
 from kmrtest.lab.ledger import NODES
 
 DATA_IMAGES = ("logs.qcow2", "mail.qcow2", "shop.qcow2")
@@ -29,11 +29,19 @@ LINES = {"adopt": 12, "release": 7, "restore": 16, "backup": 3, "grow": 3,
          "start": 1, "stop": 1, "site sync": 3, "site demote": 9,
          "site promote": 12, "provision": 4, "recover": 9, "move-disk": 24,
          "reboot": 3, "define": 8, "undefine": 8, "domrename": 1}
+# These commands may meet one of the RIVALS, which change no data.
+CONTESTED = ("start", "stop", "reboot", "edit", "undefine", "domrename",
+             "release", "handover", "drain", "backup", "restore", "grow",
+             "attach", "detach", "cd", "move-disk")
+RIVALS = ("start VM", "stop VM", "stop VM --force", "reboot VM", "handover VM",
+          "edit VM --vcpus=2")
+DEFAULTS = ("resource-stickiness=0", "resource-stickiness=100", "priority=1",
+            "migration-threshold=1", "migration-threshold=")
 # These are factors of a step's weight.
 UNLIKELY, NEW_PAIR, FAVORITE = 0.12, 3, 6
 # These are probabilities.
 FOLLOW_OUTPUT, FOLLOW_STATUS, ANY_NODE = 0.65, 0.4, 0.2
-PREVIEW, INTERRUPT = 0.25, 0.35
+PREVIEW, INTERRUPT, RIVAL = 0.25, 0.35, 0.2
 
 
 class Chooser:
@@ -47,7 +55,8 @@ class Chooser:
         self.random = random.Random(seed)
         self.subjects = [self.membership, self.removal, self.operation,
                          self.power, self.devices, self.backups, self.restores,
-                         self.replicas, self.faults, self.sites]
+                         self.replicas, self.faults, self.sites,
+                         self.configuration]
         # A session that dwells on some subjects gets deeper into them; see
         # Groce et al., "Swarm Testing", ISSTA 2012.
         self.favorites = self.random.sample(self.subjects, 2)
@@ -77,6 +86,11 @@ class Chooser:
             step = dataclasses.replace(
                 step, lines=1, delay_ms=500,
                 interruption=self.random.choice(("SIGHUP", "SIGKILL")))
+        elif (step.name in CONTESTED and step.kind not in effects.QUERIES
+              and len(self.session.world.nodes) > 1 and self.chance(RIVAL)):
+            step = dataclasses.replace(
+                step, rival=self.rival(step),
+                lag_ms=self.random.choice((0, 0, 100, 300, 1000)))
         elif (step.name in LINES and step.kind not in effects.QUERIES
               and self.chance(INTERRUPT)):
             how, = self.random.choices(*zip(*INTERRUPTIONS.items()))
@@ -86,6 +100,13 @@ class Chooser:
                     delay_ms=self.random.choice((0, 50, 200, 500, 1000)),
                     lines=self.random.randint(1, LINES[step.name]))
         return step
+
+    def rival(self, step):
+        world = self.session.world
+        node = self.node(set(world.nodes) - {step.node})
+        if world.has_resource and not world.enabled and self.chance(0.6):
+            return Step(node, f"pcs resource enable {world.resource}")
+        return Step(node, self.line(self.random.choice(RIVALS)))
 
     def advised(self):
         world = self.session.world
@@ -107,7 +128,8 @@ class Chooser:
                         re.search(self.prefer, step.command) if self.prefer
                         else subject in self.favorites):
                     weight *= FAVORITE
-                if not session.tally.pairs[session.last_command, step.kind]:
+                if not session.tally.has_covered(session.last_command,
+                                                 step.kind):
                     weight *= NEW_PAIR if step.is_kemarictl else NEW_PAIR / 2
                 # What has just been refused would be refused again.
                 if step.kind in session.refused:
@@ -231,6 +253,35 @@ class Chooser:
         else:
             yield self.ctl(f"drain {self.node(world.qemus)}", world.enabled,
                            0.5)
+
+    def configuration(self, world):
+        choice, node = self.random.choice, self.node()
+        for rule in world.rules:
+            yield 1.5, Step(node, f"pcs constraint delete {rule}")
+        yield 0.2, Step(node, "pcs resource defaults update "
+                        + choice(DEFAULTS))
+        if len(world.nodes) == len(NODES) and not world.drained:
+            yield 0.3, Step(node, f"twins {choice(('disk', 'mac'))} "
+                            + self.node(set(NODES) - {node}))
+        if not world.has_resource or world.operations:
+            return
+        # Two relations could form a cycle.
+        if not any(rule.startswith("rule-") for rule in world.rules):
+            name, relation = choice(list(pacemaker.RELATIONS.items()))
+            yield 1.5, Step(node, "pcs constraint "
+                            f"{relation.format(world.resource)} id=rule-{name}")
+        banned = choice((SERVICE, world.resource,
+                         f"--promoted {world.resource}"))
+        yield 0.5, Step(node, f"pcs resource ban {banned} {self.node()}")
+        user = choice((SERVICE, world.primitive))
+        yield 0.5, Step(node, f"utilization {user} {choice((0, 1, 2))}")
+        saved = self.session.saved
+        if not (saved and pacemaker.can_return(saved, world)):
+            yield 2, Step(node, "save-cib")
+        elif disks_in(saved.definition) == disks_in(world.definition):
+            yield 0.6, Step(node, "push-cib")
+        elif world.protected:
+            yield 1.5, Step(node, "push-definition")
 
     def devices(self, world):
         choice, on = self.random.choice, world.guests
@@ -358,7 +409,8 @@ class Chooser:
             yield 1.5, Step(self.node(victims or world.qemus), "kill-qemu")
         for node in sorted(set(NODES) - set(world.nodes)):
             yield 15, Step(node, "boot-host")
-        if len(world.nodes) == len(NODES):
+        # With that rule, the loss of the service restarts the guest.
+        if len(world.nodes) == len(NODES) and "rule-before" not in world.rules:
             yield 0.2, Step(self.node(world.qemus), "lose-host")
 
     def sites(self, world):

@@ -1,7 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The steps that are not kemarictl's: other tools, accidents and faults."""
 
-from kmrtest.administrator import images, setup, terminal
+import shlex
+from xml.etree import ElementTree
+
+from kmrtest.administrator import images, setup, terminal, twins
+from kmrtest.administrator.pacemaker import CAPACITY, with_definition_of
 from kmrtest.administrator.step import Step
 from kmrtest.administrator.world import ROOT, World
 from kmrtest.lab import cluster, faults, pacemaker, pair, spares
@@ -16,6 +20,7 @@ RESOURCE = """<clone id='{0}-clone'>
 <op id='{0}-1' name='monitor' interval='10s' role='Promoted'/>
 <op id='{0}-2' name='monitor' interval='11s'/>
 </operations></primitive></clone>"""
+NOTICE_S = 90
 
 
 def confirm_lost(places, node):
@@ -29,7 +34,7 @@ class Chores:
     """Each public method is a step. It gets the step's further words."""
 
     def __init__(self, session, node):
-        self.node = node
+        self.node, self.session = node, session
         self.world, self.model = session.world, session.model
         self.places, self.other = session.places, session.other_site
         self.vm = self.places.vm
@@ -53,6 +58,47 @@ class Chores:
     def disable(self):
         return self._run(f"crm_resource -r {self.world.resource} --meta "
                          "-p target-role -v Stopped")
+
+    def pcs(self, *words):
+        return self._run(f"pcs {shlex.join(words)}")
+
+    def utilization(self, resource, slots):
+        """A node has room for CAPACITY slots."""
+        if self.world.cib.find(".//nodes//utilization") is None:
+            for node in NODES:
+                pair.on(self.node, "crm_attribute", "--utilization", "-N", node,
+                        "-n", "slots", "-v", str(CAPACITY))
+            pair.on(self.node, "crm_attribute", "-n", "placement-strategy",
+                    "-v", "utilization")
+        return self.pcs("resource", "utilization", resource, f"slots={slots}")
+
+    def save_cib(self):
+        self.session.saved = self.world
+
+    def _push(self, cib):
+        (self.places.outside / "cib.xml").write_bytes(ElementTree.tostring(cib))
+        result = self.pcs("cluster", "cib-push", "--config",
+                          f"{self.places.shared}/cib.xml")
+        assert result.status == 0, "pcs has refused the saved CIB"
+
+    def push_cib(self):
+        self._push(self.session.saved.cib)
+
+    def push_definition(self):
+        """Pushes a definition with former disks, until the status objects."""
+        def conditions():
+            return {each["id"] for each in World(self.places).conditions}
+
+        known = conditions()
+        self._push(with_definition_of(self.session.saved, self.world))
+        wait_for("the status to show that the definition has other disks",
+                 lambda: conditions() - known, NOTICE_S, 1)
+        self._push(self.world.cib)
+        wait_for("the status to accept the present definition",
+                 lambda: conditions() <= known, NOTICE_S, 1)
+
+    def twins(self, common, other_node):
+        return twins.race(self.places, common, self.node, other_node)
 
     def virsh_start(self):
         return self._run(f"virsh start {self.places.uuid}")

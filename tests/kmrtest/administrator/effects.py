@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A command that reports a success has done what it is for, and no more."""
 
+import re
 from xml.etree import ElementTree
 
 from kmrtest.administrator.world import disks_in, text_in
@@ -9,6 +10,9 @@ QUERIES = ("estimate", "console", "backup --list", "backup --run")
 # Only these commands, and the option --reboot, may end a running guest.
 ENDING = ("stop", "reboot", "reset", "restore", "force-boot", "site sync",
           "site demote", "site promote")
+# This matches a preview that promises a boot, and not "when it next boots".
+PROMISE = re.compile(r"^(?!.*\b(when|if|until|never)\b).*\bboots\b",
+                     re.MULTILINE | re.IGNORECASE)
 UNIT_KIB = {"KiB": 1, "MiB": 1024}
 
 
@@ -68,12 +72,23 @@ def check(step, before, world):
 
 def check_boot(step, boot, world):
     """`boot` is what World.boot() returned before the command."""
-    if boot and step.name not in ENDING and not step.has("--reboot"):
+    if boot and not any(each.name in ENDING or each.has("--reboot")
+                        for each in (step, step.rival) if each):
         assert world.boot() == boot, \
             f"ended: the guest has not survived `{step.command}`"
 
 
+def check_promise(step, output, world):
+    """The command has succeeded, or has changed something."""
+    is_hindered = step.interruption or step.rival and step.rival.name == "stop"
+    if PROMISE.search(output) and not is_hindered:
+        assert world.guest, \
+            f"broken promise: the guest does not run after `{step.command}`"
+
+
 def check_guest_shutdown(before, world):
+    if before.rules:  # A constraint can prevent the stop, or the boot.
+        return
     if stays_off(before):
         assert not world.qemus and not world.enabled, \
             "no effect: the guest has not stayed off"

@@ -39,6 +39,17 @@ def _macs(xml):
             ElementTree.fromstring(xml).iterfind("devices/interface/mac")}
 
 
+def check_unique(world):
+    """During a rename, two definitions have one UUID, and are the same VM."""
+    owners = {}
+    for vm, xml in world.definitions.items():
+        paths = {disk.path for disk in disks_in(xml).values() if disk.writable}
+        for claim in paths | _macs(xml):
+            other, uuid = owners.setdefault(claim, (vm, text_in(xml, "uuid")))
+            assert uuid == text_in(xml, "uuid"), \
+                f"not unique: {vm} and {other} have {claim}"
+
+
 class Neighbors:
     """Has the other VMs: clones, and one that has run. All are stopped."""
 
@@ -62,9 +73,6 @@ class Neighbors:
 
     def add(self, vm, world):
         xml = world.definitions[vm]
-        for other, theirs in world.definitions.items():
-            assert other == vm or not _macs(xml) & _macs(theirs), \
-                f"another VM: {vm} has a MAC address of {other}"
         self.names[vm] = text_in(xml, "name")
         self.known[vm] = self._state(vm, world)
         self.paths[vm] = {disk.path for disk in disks_in(xml).values()
@@ -74,6 +82,7 @@ class Neighbors:
         return set().union(*self.paths.values())
 
     def check(self, world):
+        check_unique(world)
         for vm, known in self.known.items():
             # The session itself deletes CD images.
             changed = [key for key, _ in
@@ -107,6 +116,8 @@ class Removal:
         taken = [path for _, path in gone if path in used or ".iso" in path]
         assert not taken, f"another VM: {taken} is gone"
         if is_own:
+            assert not (gone and world.qemus), \
+                f"lost data: {gone} is gone, and a QEMU runs on {world.qemus}"
             session.model.delete([self.before[file] for file in gone])
             own = {disk.path for disk in self.disks}
             if gone and not any(path in own for _, path in now):

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 from kmrtest.administrator import (advice, chores, effects, guest, images,
-                                   setup, terminal)
+                                   pacemaker, setup, terminal)
 from kmrtest.administrator.backups import Backups
 from kmrtest.administrator.model import Model
 from kmrtest.administrator.other_site import OtherSite
@@ -44,6 +44,8 @@ class Session:
         self.last_home = "node1"  # The guest has last run here.
         # The replicas' histories tell which is current, whatever the origin.
         self.has_history = True
+        self.saved = None  # The administrator has kept this World's CIB.
+        pacemaker.create_service()
         neighbor = setup.create_neighbor(self.places)
         pair.on("node1", "kemarictl", "define", "--disks=replicated",
                 f"{self.places.shared}/domain.xml")
@@ -71,6 +73,7 @@ class Session:
             for node in self.world.nodes:
                 pair.on(node, "mkdir", "-p", directory)
         before = self.world.fingerprint()
+        is_advised = not step.rival and advice.is_in_status(step, self.world)
         result = self.command(step) if step.is_kemarictl else self.chore(step)
         changed = self.world.changes_since(before)
         outcome = ("interrupted" if result.interrupted else
@@ -79,6 +82,8 @@ class Session:
         print(f"  {outcome}; {self.world.state}, with the guest on "
               f"{self.world.guest} {self.world.pair.get('reason', '')}")
         self.count(step, outcome)
+        assert not (is_advised and outcome == "refused"), \
+            f"bad advice: the status has advised `{step.command}`"
         self.check()
         if changed:
             self.refused.clear()
@@ -93,6 +98,8 @@ class Session:
 
     def count(self, step, outcome):
         self.tally.outcomes[step.kind, outcome] += 1
+        if step.rival:
+            self.tally.outcomes["(two at once)", outcome] += 1
         if step.is_kemarictl:
             if self.last_command:
                 self.tally.pairs[self.last_command, step.kind] += 1
@@ -136,7 +143,7 @@ class Session:
         removal = step.name == "undefine" and Removal(self, step, preview)
         if step.name == "site promote" and self.other_site.is_ahead():
             self.model.replace(self.other_site.data, certain=True)
-        result = terminal.run(step, lambda: not World(self.places).is_busy())
+        result, *rivals = self.run(step)
         if step.node not in pair.powered_nodes():
             chores.confirm_lost(self.places, step.node)
         if step.name == "recover":
@@ -148,14 +155,36 @@ class Session:
         if step.kind in effects.QUERIES:
             self.check_unchanged("query", fingerprint)
         elif (preview and preview.status not in (0, NEEDS_CONSENT)
-              and result.status != 0 and not result.interrupted):
+              and result.status != 0 and not (result.interrupted or rivals)):
             self.check_unchanged("refusal", fingerprint)
         elif preview and step.consents:
             self.consent(step, before, preview.output, result)
-        if result.status == 0 and step.interruption != "POWER":
-            effects.check(step, before, self.world)
+        if step.interruption == "POWER":
+            return result
+        if result.status == 0:
             effects.check_boot(step, boot, self.world)
+        # A rival may undo the effect, or make a change that is not the step's.
+        if not rivals and result.status == 0:
+            effects.check(step, before, self.world)
+        if result.status == 0 or (not rivals
+                                  and self.world.changes_since(fingerprint)):
+            effects.check_promise(step, result.output, self.world)
+        if not rivals or step.rival.is_kemarictl:  # pcs has no preview.
+            pacemaker.check_service(before, self.world, "".join(
+                each.output for each in [result, *rivals]))
         return result
+
+    def run(self, step):
+        """Returns the Results of the command, and of its rival if it has one.
+
+        No rival changes data, so the model has only the first to follow.
+        """
+        def is_stalled():
+            return not World(self.places).is_busy()
+
+        if step.rival:
+            return terminal.run_both(step, step.rival, step.lag_ms, is_stalled)
+        return [terminal.run(step, is_stalled)]
 
     def follow_recovery(self, step, before, result):
         """Checks a new VM's images. A clone becomes a neighbor."""

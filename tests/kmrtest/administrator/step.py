@@ -11,7 +11,8 @@ VARIANTS = ("--force", "--memory", "--vcpus", "--on-poweroff", "--label",
             "--unlabel", "--list", "--run", "--keep", "--undo", "--start",
             "--remove-all-storage", "--as")
 LINE = re.compile(r"(\w+): (.*?)( \[preview\])?"
-                  r"(?: \[(\w+) (\d+) ms after line (\d+)\])?")
+                  r"(?: \[(\w+) (\d+) ms after line (\d+)\])?"
+                  r"(?: \[(\d+) ms later (.*)\])?")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -27,19 +28,24 @@ class Step:
     interruption: str = ""
     delay_ms: int = 0
     lines: int = 0
+    # Another administrator begins this step so long after the command.
+    rival: "Step | None" = None
+    lag_ms: int = 0
 
     @classmethod
     def parse(cls, line):
         """Is the inverse of str()."""
-        node, command, preview, interruption, *numbers = LINE.fullmatch(
+        node, command, preview, interruption, *numbers, rival = LINE.fullmatch(
             line.strip()).groups("")
-        return cls(node, command, bool(preview), interruption,
-                   *(int(number or 0) for number in numbers))
+        delay_ms, lines, lag_ms = (int(number or 0) for number in numbers)
+        return cls(node, command, bool(preview), interruption, delay_ms, lines,
+                   cls.parse(rival) if rival else None, lag_ms)
 
     def __str__(self):
         return (f"{self.node}: {self.command}" + " [preview]" * self.preview
                 + f" [{self.interruption} {self.delay_ms} ms after line "
-                f"{self.lines}]" * bool(self.interruption))
+                f"{self.lines}]" * bool(self.interruption)
+                + f" [{self.lag_ms} ms later {self.rival}]" * bool(self.rival))
 
     @property
     def words(self):

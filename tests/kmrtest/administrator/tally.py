@@ -11,6 +11,8 @@ import json
 import sys
 from pathlib import Path
 
+from kmrtest.lab import base
+
 OUTCOMES = ("succeeded", "refused", "failed", "interrupted")
 
 
@@ -24,12 +26,16 @@ class Tally:
         self.outcomes = collections.Counter()  # by (step's name, outcome)
         self.pairs = collections.Counter()  # by (command, next command)
         self.advised = 0
+        self.known_pairs = set()  # Earlier sessions have covered these.
+
+    def has_covered(self, *pair):
+        return pair in self.pairs or pair in self.known_pairs
 
     def save(self, path):
         """Writes the counts to a JSON file, and their tables beside it."""
-        path.write_text(json.dumps({"outcomes": list(self.outcomes.items()),
-                                    "pairs": list(self.pairs.items()),
-                                    "advised": self.advised}))
+        base.write_atomically(str(path), json.dumps({
+            "outcomes": list(self.outcomes.items()),
+            "pairs": list(self.pairs.items()), "advised": self.advised}))
         path.with_suffix(".md").write_text(self.render())
 
     def add(self, path):

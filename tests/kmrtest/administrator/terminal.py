@@ -8,6 +8,7 @@ import select
 import signal
 import textwrap
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from kmrtest.lab import base, cluster, faults
 
@@ -39,7 +40,6 @@ def run(step, is_stalled=lambda: False):
     result = Result()
     pending = step.interruption
     deadline = time.monotonic() + HANG_S
-    print(f"  {step.node}# {step.command}")
     child = cluster.spawn(step.node, "setsid", "bash", "-c",
                           f"exec env --default-signal {step.command}")
     child.stdin.close()
@@ -61,9 +61,19 @@ def run(step, is_stalled=lambda: False):
                     result.output += f"[{pending}]\n"
                     result.interrupted = True
                 pending = ""
-    print(textwrap.indent(result.output, "    "), end="")
+    print(f"  {step.node}# {step.command}\n"
+          + textwrap.indent(result.output, "    "), end="")
     assert time.monotonic() < deadline, f"`{step.command}` hangs"
     result.status = child.wait()
     assert -result.status not in (signal.SIGSEGV, signal.SIGABRT), \
         f"`{step.command}` has crashed"
     return result
+
+
+def run_both(first, second, lag_ms, is_stalled):
+    """Runs two steps at once, and returns their Results."""
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(run, first, is_stalled)
+        time.sleep(lag_ms / 1000)
+        other = run(second, is_stalled)
+        return running.result(), other

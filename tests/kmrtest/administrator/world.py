@@ -26,6 +26,7 @@ POLL_S = 0.8  # Each look costs the lab as much CPU time as a short command.
 STALL_S = 3
 OPEN = "(open)"
 DEFINITION = "kemari-definition-"
+SERVICE, SERVICE_FILE = "mailer", "/run/mailer.state"
 
 Disk = collections.namedtuple("Disk", "image writable alias path")
 # An image keeps its first file name as its name. This maps each path to which
@@ -66,6 +67,12 @@ def read(path):
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
         return Path(path).read_text()
     return ""
+
+
+def _inode(path):
+    with contextlib.suppress(FileNotFoundError):
+        return path.stat().st_ino
+    return None
 
 
 class Places:
@@ -176,6 +183,14 @@ class World:
             Path(disks.host_path(node, "/etc/libvirt/qemu")))]
         self.qemus = {node: pid for node in self.nodes
                       if (pid := self.qemu_pid(node))}
+        # Each start of the service makes its file anew.
+        self.service = {
+            node: inode for node in self.nodes
+            if (inode := _inode(disks.live_path(node, SERVICE_FILE)))}
+        # These are the IDs of the constraints that the administrator has made.
+        self.rules = [each.get("id")
+                      for each in self.cib.iterfind(".//constraints/*")
+                      if each.get("id").startswith(("rule-", "cli-ban-"))]
 
     def clone_of(self, vm):
         for clone in self.cib.iterfind(".//clone"):
@@ -261,6 +276,10 @@ class World:
                 for node in NODES}
 
     @property
+    def primitive(self):
+        return self.clone_of(self.vm).find("primitive").get("id")
+
+    @property
     def wants_spare(self):
         return self.spare_plan.get("permanent")
 
@@ -299,7 +318,7 @@ class World:
     def outline(self):
         """Returns what changes while the cluster makes progress."""
         return (self.protected, self.qemus, self.cib.get("epoch"), self.nodes,
-                self.pair.get("generation"),
+                self.pair.get("generation"), self.service,
                 [re.sub(";.*", "", each["text"]) for each in self.replicas])
 
     def awaits_monitor(self):
