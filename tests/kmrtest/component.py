@@ -219,9 +219,8 @@ def empty_state(isolated):
     PID_FILE.parent.mkdir()
 
 
-@pytest.fixture
-def settings_file(isolated):
-    """Gives the test a kemari.conf that names the emulator, and returns it."""
+def write_settings():
+    """Needs a mount namespace with a /run of its own."""
     path = Path("/etc/kemari/kemari.conf")
     run("mkdir", "/run/etc", "/run/etc.work")
     run("mount", "-t", "overlay", "kemari-test", "/etc", "-o",
@@ -229,6 +228,12 @@ def settings_file(isolated):
     mount_tmpfs(path.parent)
     path.write_text(f"[engine]\nemulator = {build.emulator()}\n")
     return path
+
+
+@pytest.fixture
+def settings_file(isolated):
+    """Gives the test a kemari.conf that names the emulator, and returns it."""
+    return write_settings()
 
 
 @pytest.fixture
