@@ -63,6 +63,7 @@ kemarictl_SOURCES = \
 	%D%/vm/nvram.c %D%/vm/nvram.h \
 	%D%/vm/nvram_copy.c %D%/vm/nvram_copy.h \
 	%D%/vm/on_poweroff.c %D%/vm/on_poweroff.h \
+	%D%/vm/operands.c %D%/vm/operands.h \
 	%D%/vm/pacemaker.c %D%/vm/pacemaker.h \
 	%D%/vm/pair_status.c %D%/vm/pair_status.h \
 	%D%/vm/pending_edit.c %D%/vm/pending_edit.h \

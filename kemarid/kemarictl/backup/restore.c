@@ -626,22 +626,15 @@ static bool is_doubtful(struct kmr_ctl_operation *op,
     return found;
 }
 
-static bool earlier_had(const struct kmr_ctl_operation *op, const char *option)
-{
-    g_auto(GStrv) words = NULL;
-
-    return g_shell_parse_argv(op->vm.unfinished.finish, NULL, &words, NULL) &&
-           g_strv_contains((const char *const *)words, option);
-}
 
 /* The other disks of an interrupted restore may be partly written. */
 static kmr_err check_covers_earlier(const struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_restore *restore = op->state;
-    g_autofree char *option = g_strconcat("--disk=", restore->disk, NULL);
+
 
     return !restore->disk || !op->vm.unfinished.enforced ||
-                   earlier_had(op, option)
+                   g_str_equal(op->vm.unfinished.operands.device, restore->disk)
                ? 0
                : kmr_ctl_operation_refuse(op);
 }
@@ -667,7 +660,8 @@ static kmr_err choose(const struct kmr_ctl_operation *op)
     }
     kmr_ctl_backup_store_watch(restore->store);
     /* The store still names the undo point of the restore before that one. */
-    if (op->resuming && !restore->earlier && !earlier_had(op, "--undo")) {
+    if (op->resuming && !restore->earlier &&
+        !op->vm.unfinished.operands.undoes[0]) {
         return kmr_ctl_error_prefix(kmr_ctl_operation_refuse(op),
                                     "there is no undo point: ");
     }
@@ -691,6 +685,10 @@ static kmr_err check(struct kmr_ctl_operation *op)
     TRY(check_no_lost_writer(&op->vm));
     TRY(choose(op));
     g_strlcpy(op->record.undo, op->vm.unfinished.undo, sizeof(op->record.undo));
+    KMR_CTL_OPERAND_SET(&op->record, undo_point,
+                        op->vm.unfinished.operands.undo_point);
+    KMR_CTL_OPERAND_SET(&op->record, device, restore->disk);
+    KMR_CTL_OPERAND_SET(&op->record, undoes, is_undo(op) ? "true" : NULL);
     if ((err = CATCH(&obstacle,
                      kmr_ctl_site_record_check_boot(&op->vm.cluster, vm))) &&
         op->vm.primary[0]) {

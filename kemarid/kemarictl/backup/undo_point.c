@@ -114,7 +114,8 @@ void kmr_ctl_undo_point_advise(struct kmr_ctl_operation *op, const char *name)
     args.options[0] = NULL;
     line = kmr_ctl_command_line(&args);
     advice[0] = '\0';
-    /* The name must fit, because the next attempt reads it. */
+    KMR_CTL_OPERAND_SET(&op->record, undo_point, name);
+    /* The name must fit, because release 0.3 reads it there. */
     if (name && (size_t)g_snprintf(advice, size, "%s" OPTION "%s", line,
                                    name) >= size) {
         g_snprintf(advice, size, "the same command, with" OPTION "%s", name);
@@ -124,9 +125,7 @@ void kmr_ctl_undo_point_advise(struct kmr_ctl_operation *op, const char *name)
 char *kmr_ctl_undo_point_of(const struct kmr_ctl_unfinished *record,
                             const char *store)
 {
-    const char *option = g_strrstr(record->undo, OPTION);
+    const char *name = record->operands.undo_point;
 
-    return option && is_point(store, option + strlen(OPTION))
-               ? g_strdup(option + strlen(OPTION))
-               : NULL;
+    return *name && is_point(store, name) ? g_strdup(name) : NULL;
 }

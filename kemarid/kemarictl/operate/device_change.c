@@ -68,6 +68,7 @@ kmr_err kmr_ctl_device_change_select(struct kmr_ctl_device_change *change,
                                      const char *name)
 {
     g_strlcpy(change->name, name, sizeof(change->name));
+    KMR_CTL_OPERAND_SET(&change->op->record, device, name);
     if (g_ascii_strcasecmp(name, KMR_DOMXML_TPM_TARGET) == 0) {
         return kmr_ctl_fail(
             -EINVAL,
@@ -255,15 +256,12 @@ kmr_err kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err)
 static const char *doubtful_device(const struct kmr_ctl_unfinished *unfinished,
                                    const char *node)
 {
-    const char *detach = strcmp(unfinished->command, "detach") == 0
-                             ? unfinished->finish
-                         : strcmp(unfinished->command, "attach") == 0 &&
-                                 strcmp(unfinished->node, node) != 0
-                             ? unfinished->undo
-                             : "";
-    const char *space = strrchr(detach, ' ');
+    bool moved = strcmp(unfinished->node, node) != 0;
 
-    return space ? space + 1 : NULL;
+    return g_str_equal(unfinished->command, "detach") ||
+                   (g_str_equal(unfinished->command, "attach") && moved)
+               ? unfinished->operands.device
+               : NULL;
 }
 
 char *kmr_ctl_device_change_unfilled(const xmlNode *config, const char *vm,

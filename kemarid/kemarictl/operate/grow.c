@@ -21,9 +21,6 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/size.h"
 
-/* These are positions in "kemarictl grow VM DISK SIZE". */
-#define WORD_DISK 3u
-#define WORD_SIZE 4u
 
 /* The lines of `stats` have the form "block.0.name=vda", grouped by disk. */
 static uint64_t statistic(const char *stats, const char *target,
@@ -124,6 +121,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
 
     TRY(kmr_ctl_device_change_begin(op));
     TRY(kmr_ctl_device_change_select(change, target));
+    KMR_CTL_OPERAND_SET(&op->record, size, size);
     TRY(check_disk(change, target));
     TRY(measure(change, target));
     if (plan->grow_bytes < plan->old_bytes) {
@@ -206,25 +204,25 @@ static kmr_err grow(struct kmr_ctl_operation *op)
 kmr_err kmr_ctl_grow_cancel(struct kmr_ctl_operation *op, bool apply)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    g_auto(GStrv) words = g_strsplit(vm->unfinished.finish, " ", -1);
+    const struct kmr_ctl_operands *operands = &vm->unfinished.operands;
     g_autofree char *error = NULL;
     struct kmr_ctl_device_change change = { 0 };
     int err;
 
     /* A boot takes the size of the volume. */
-    if (strcmp(vm->unfinished.command, "grow") != 0 || !vm->primary[0] ||
-        !vm->definition || g_strv_length(words) <= WORD_SIZE) {
+    if (strcmp(vm->unfinished.command, "grow") != 0 || !vm->primary[0]) {
         return 0;
     }
-    change.provision.grow_bytes = kmr_ctl_size_parse(words[WORD_SIZE]);
+    TRY(kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_DEFINITION));
+    change.provision.grow_bytes = kmr_ctl_size_parse(operands->size);
     err = kmr_ctl_device_change_load(op, &change);
-    err = err ? err : measure(&change, words[WORD_DISK]);
+    err = err ? err : measure(&change, operands->device);
     if (!err && must_finish(&change)) {
         err = kmr_ctl_fail(
             -EBUSY,
             "the device of disk %s on %s is already extended, so %s gets no "
             "standby until you run: %s",
-            words[WORD_DISK], vm->primary, vm->name, vm->unfinished.finish);
+            operands->device, vm->primary, vm->name, vm->unfinished.finish);
     } else if (!err && apply && change.is_device &&
                CATCH(&error, reserve(&change, change.provision.old_bytes)) !=
                    0) {

@@ -360,7 +360,9 @@ static kmr_err check_attach(struct kmr_ctl_operation *op)
     g_snprintf(op->record.undo, sizeof(op->record.undo),
                "kemarictl detach %s %s", change->vm, name);
     /* The file may describe another device by now. */
-    if (op->resuming && strcmp(op->record.undo, op->vm.unfinished.undo) != 0) {
+    if (op->resuming &&
+        (strcmp(op->vm.unfinished.command, "attach") != 0 ||
+         strcmp(name, op->vm.unfinished.operands.device) != 0)) {
         return kmr_ctl_operation_refuse(op);
     }
     change->done = kmr_ctl_device_change_find(change->live, name);

@@ -169,20 +169,14 @@ static void announce_undo(struct kmr_ctl_move_disk *move)
 
 void kmr_ctl_move_disk_plan_undo(struct kmr_ctl_operation *op)
 {
-    g_autofree char *new = NULL, *error = NULL;
-    g_auto(GStrv) words = NULL;
-    int count = 0;
+    const struct kmr_ctl_operands *operands = &op->vm.unfinished.operands;
+    g_autofree char *new = g_canonicalize_filename(operands->path, NULL);
+    g_autofree char *error = NULL;
 
-    /* The command line ends with the operands. */
-    if (!g_shell_parse_argv(op->vm.unfinished.finish, &count, &words, NULL) ||
-        count < 2) {
-        return;
-    }
-    new = g_canonicalize_filename(words[count - 1], NULL);
     if (CATCH(&error,
               kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_GUEST |
                                               KMR_CTL_NEEDS_DEFINITION)) == 0 &&
-        CATCH(&error, begin(op, words[count - 2], new)) == 0 &&
+        CATCH(&error, begin(op, operands->device, new)) == 0 &&
         CATCH(&error, find_origin(op->state)) == 0) {
         announce_undo(op->state);
         return;
@@ -215,6 +209,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
     struct kmr_ctl_move_disk *move = op->state;
     struct kmr_ctl_device_change *change = &move->change;
 
+    KMR_CTL_OPERAND_SET(&op->record, path, new);
     TRY(begin(op, op->args->operands[1], new));
     if (turn_around(move)) {
         announce_undo(move);

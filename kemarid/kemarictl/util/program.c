@@ -253,13 +253,6 @@ kmr_err kmr_ctl_program_await(struct kmr_ctl_program_job *job, char **ret_out)
     return err;
 }
 
-char *kmr_ctl_program_finish(struct kmr_ctl_program_job *job)
-{
-    char *out = NULL;
-
-    QUIETLY(kmr_ctl_program_await(job, &out));
-    return out;
-}
 
 kmr_err kmr_ctl_program_foreground(const char *const *argv)
 {

@@ -49,9 +49,6 @@ struct kmr_ctl_program_job *kmr_ctl_program_start(const char *const *argv,
 /* Waits for `job`, and frees it. Returns like kmr_ctl_program_run(). */
 kmr_err kmr_ctl_program_await(struct kmr_ctl_program_job *job, char **ret_out);
 
-/* Waits for `job`, and frees it. Returns its output, or NULL if it failed. */
-char *kmr_ctl_program_finish(struct kmr_ctl_program_job *job);
-
 /* Runs `argv` without a timeout, on kemarictl's standard input and outputs. */
 kmr_err kmr_ctl_program_foreground(const char *const *argv);
 

@@ -4,8 +4,8 @@
 
 /*
  * Asks Pacemaker's scheduler what it would do after a change, with
- * crm_simulate(8) on a copy of the CIB. Kemari evaluates no constraint itself.
- * The functions block, and follow error.h.
+ * crm_simulate(8) on a copy of the CIB. This predicts placement. Only the reason for
+ * a stop, which the scheduler does not tell, comes from cib_intent.h.
  */
 
 #include <libxml/tree.h>

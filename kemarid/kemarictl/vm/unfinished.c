@@ -5,8 +5,7 @@
  * command that it names.
  *
  * Its description has five lines: "KIND VERSION", the command, the node, and
- * the command lines that undo and finish it. Release 0.2 writes no version, and
- * ignores ours.
+ * the command lines that undo and finish it. Release 0.2 has stored no version.
  */
 #include "kemarictl/vm/unfinished.h"
 
@@ -43,8 +42,12 @@ kmr_err kmr_ctl_unfinished_record(xmlNode *config,
                      unfinished->finish);
     g_autofree char *encoded = g_uri_escape_string(lines, " /=:", FALSE);
 
-    kmr_ctl_cib_put_record(config, kmr_ctl_text(RECORD_ID "%s", unfinished->vm),
-                           encoded);
+    xmlNode *template =
+        kmr_ctl_cib_put_record(config,
+                               kmr_ctl_text(RECORD_ID "%s", unfinished->vm),
+                               encoded);
+
+    kmr_ctl_operands_write(template, unfinished);
     return 0;
 }
 
@@ -93,6 +96,7 @@ static void add_record(GHashTable *all, const char *vm, const xmlNode *template)
     SET(entry->node, "%s", lines[2]);
     SET(entry->undo, "%s", lines[3]);
     SET(entry->finish, "%s", lines[4]);
+    kmr_ctl_operands_read(template, entry);
     if (!entry->undo[0] && entry->kind != KMR_CTL_UNFINISHED_RENAME) {
         SET(entry->undo, "kemarictl cancel %s", vm);
     }
@@ -135,7 +139,7 @@ static void add_marker(GHashTable *all, const char *vm, const char *node,
     if (marker == &pin && g_str_has_prefix(entry->undo, "kemarictl adopt ")) {
         return; /* The record also has the command's options. */
     }
-    if (marker == &restoring && strstr(entry->undo, " --from=")) {
+    if (marker == &restoring && entry->operands.undo_point[0]) {
         return; /* The restore has made an undo point. */
     }
     entry->undo[0] = '\0';

@@ -19,6 +19,7 @@
 
 #include "core/ownership_record.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/vm/operands.h"
 
 /* The values are stored. Of two markers, the lower one is finished first. */
 enum kmr_ctl_unfinished_kind {
@@ -48,8 +49,9 @@ struct kmr_ctl_unfinished {
     char finish[2048];       /* a command line */
     char undo[256];          /* a command line, or "" */
     char unreadable[512];    /* why the kind is UNKNOWN */
-    bool enforced;           /* Its marker is set. */
-    bool running;            /* Its command has the VM's lock. */
+    struct kmr_ctl_operands operands;
+    bool enforced; /* Its marker is set. */
+    bool running;  /* Its command has the VM's lock. */
 };
 
 /* Returns the unfinished operation of `vm`, which may have the kind 0. */
