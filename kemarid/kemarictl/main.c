@@ -8,6 +8,7 @@
  * kemarid in turn runs kemarictl as a killable child process for work that can
  * block on a disk. Those commands are in helper/.
  */
+#include <errno.h>
 #include <unistd.h>
 
 #include "kemarictl/run/operation.h"
@@ -39,8 +40,9 @@ static int run(const struct kmr_ctl_args *args)
         return status;
     }
     if (!command->unprivileged && geteuid() != 0) {
-        return kmr_ctl_error_exit_status(
-            "permission denied: only root may run this command");
+        return kmr_ctl_error_report(
+            kmr_ctl_fail(-EPERM,
+                         "permission denied: only root may run this command"));
     }
     if (command->group == KMR_CTL_GROUP_INTERNAL || !command->declares) {
         kmr_ctl_effect_exempt();

@@ -241,8 +241,7 @@ static char *other_node(const char *name)
     const char *node;
 
     /* In each of these cases, the operation says what to do. */
-    if (QUIETLY(kmr_ctl_vm_refresh(&vm)) != 0 ||
-        kmr_ctl_client_may_have_0_2()) {
+    if (QUIETLY(kmr_ctl_vm_refresh(&vm)) != 0) {
         return NULL;
     }
     node = kmr_ctl_vm_data_node(&vm);
@@ -282,26 +281,24 @@ static int read_store(const struct kmr_ctl_args *args)
     const char *command = kmr_ctl_command_value(args, "--run");
     g_autofree char *store =
         kmr_ctl_backup_store_path(args->operands[1], args->operands[0]);
-    g_autofree char *name = NULL, *error = NULL;
+    g_autofree char *name = NULL;
     int status = KMR_CTL_SUCCESS;
 
     if (!command) {
-        CATCH(&error,
-              kmr_ctl_backup_list(args->operands[0], store, args->format));
-    } else if (CATCH(&error, kmr_ctl_restore_choose(args, store, &name)) == 0) {
-        CATCH(&error, kmr_ctl_backup_export(store, name, command, &status));
+        return kmr_ctl_error_report(
+            kmr_ctl_backup_list(args->operands[0], store, args->format));
     }
-    return error ? kmr_ctl_error_exit_status(error) : status;
+    TRY(kmr_ctl_error_report(kmr_ctl_restore_choose(args, store, &name)));
+    TRY(kmr_ctl_error_report(
+        kmr_ctl_backup_export(store, name, command, &status)));
+    return status;
 }
 
 static int backup_main(const struct kmr_ctl_args *args)
 {
-    g_autofree char *error = NULL, *node = NULL;
+    g_autofree char *node = NULL;
 
-    if (CATCH(&error, check_options(args)) != 0) {
-        kmr_ctl_error_exit_status(error);
-        return KMR_CTL_USAGE;
-    }
+    TRY(kmr_ctl_error_usage(check_options(args)));
     if (has(args, "--list") || has(args, "--run")) {
         return read_store(args);
     }

@@ -390,33 +390,35 @@ static kmr_err supervise(const struct job *job)
 }
 
 /* Prints the socket's path, and keeps the job until the input ends. */
+static kmr_err keep_job(struct job *job)
+{
+    TRY(read_domain(job));
+    TRY(begin(job));
+    dprintf(STDOUT_FILENO, "%s", job->socket);
+    return supervise(job);
+}
+
 static int backup_job_main(const struct kmr_ctl_args *args)
 {
     struct job job = { .vm = args->operands[0],
                        .scratch = args->operands[1],
                        .path = args->operands[2],
                        .parent = args->operands[3] };
-    g_autofree char *error = NULL;
 
     /* Neither Ctrl-C nor `systemctl stop` may interrupt a freeze. */
     setsid();
     signal(SIGTERM, SIG_IGN);
     signal(SIGPIPE, SIG_IGN);
-    if (CATCH(&error, clear_earlier_job(job.vm)) != 0) {
-        return kmr_ctl_error_exit_status(error);
-    }
+    TRY(kmr_ctl_error_report(clear_earlier_job(job.vm)));
     job.own_scratch = g_ptr_array_new_with_free_func(delete_scratch);
-    if (CATCH(&error, read_domain(&job)) == 0 &&
-        CATCH(&error, begin(&job)) == 0) {
-        dprintf(STDOUT_FILENO, "%s", job.socket);
-        CATCH(&error, supervise(&job));
-    }
+    int status = kmr_ctl_error_report(keep_job(&job));
+
     abort_own_job(job.vm);
     g_ptr_array_unref(job.own_scratch);
     forget_checkpoints(job.vm);
     remove_old_bitmaps(job.vm);
     kmr_domxml_free(job.dom);
-    return kmr_ctl_error_exit_status(error);
+    return status;
 }
 
 /* ---- The caller's side ---- */

@@ -187,7 +187,6 @@ static int stop_if_superseded(const struct kmr_ctl_args *args, const char *name)
 {
     KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name,
                                              .cluster.without_quorum = true };
-    g_autofree char *error = NULL;
     struct kmr_ctl_site peer;
 
     if (!kmr_ctl_command_flag(args, "--dry-run") &&
@@ -199,9 +198,9 @@ static int stop_if_superseded(const struct kmr_ctl_args *args, const char *name)
          vm.site.role == KMR_CTL_SITE_DEMOTING) &&
         QUIETLY(kmr_ctl_site_record_peer(&vm.site, &peer)) == 0 &&
         peer.generation > vm.site.generation) {
-        CATCH(&error, kmr_ctl_vm_stop(&vm));
+        return kmr_ctl_error_report(kmr_ctl_vm_stop(&vm));
     }
-    return kmr_ctl_error_exit_status(error);
+    return KMR_CTL_SUCCESS;
 }
 
 /* The runner's --all would miss a VM that has never run at this site. */
@@ -210,7 +209,6 @@ static int for_each_vm(const struct kmr_ctl_args *args,
 {
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
     json_auto_t *records = NULL;
-    g_autofree char *error = NULL;
     const json_t *record;
     bool failed = false;
     size_t i;
@@ -218,7 +216,8 @@ static int for_each_vm(const struct kmr_ctl_args *args,
     if (args->operands[0]) {
         return step(args, args->operands[0]);
     }
-    CATCH(&error, kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
+    TRY(kmr_ctl_error_report(
+        kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG)));
     records = kmr_ctl_site_record_list(cluster.config);
     json_array_foreach(records, i, record) {
         KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = {
@@ -230,7 +229,7 @@ static int for_each_vm(const struct kmr_ctl_args *args,
             failed |= step(args, vm.name) != 0;
         }
     }
-    return failed ? KMR_CTL_FAILED : kmr_ctl_error_exit_status(error);
+    return failed ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
 }
 
 /* The operation repeats a stop that has failed. */

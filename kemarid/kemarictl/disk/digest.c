@@ -145,12 +145,12 @@ static int hash_image(const char *path, const char *stamp, char **ret_digest)
 static int digest_main(const struct kmr_ctl_args *args)
 {
     const char *path = args->operands[0], *stamp = args->operands[1];
-    g_autofree char *error = NULL, *digest = NULL;
-    json_auto_t *cache = CATCH(&error, load_cache());
+    g_autofree char *digest = NULL;
+    json_auto_t *cache = load_cache();
     int err;
 
     if (!cache) {
-        return kmr_ctl_error_exit_status(error);
+        return kmr_ctl_error_report(-EIO);
     }
     digest = g_strdup(json_string_value(json_object_get(cache, stamp)));
     err = digest ? 0 : hash_image(path, stamp, &digest);

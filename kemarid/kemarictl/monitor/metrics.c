@@ -16,6 +16,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/cluster.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/site_record.h"
@@ -23,6 +24,7 @@
 #include "storage/filepoll.h"
 
 #define USAGE_TIMEOUT_MS 2000u
+#define CIB_TIMEOUT_MS 3000u /* A scrape must end although Pacemaker hangs. */
 
 /* core/vm_state.h explains these states. */
 static const char *const states[] = { "protected", "syncing",     "degraded",
@@ -140,7 +142,7 @@ static void print_spares(struct kmr_info_pair **pairs)
     }
 }
 
-static void print_vms(struct kmr_info_pair **pairs)
+static void print_vms(const xmlNode *config, struct kmr_info_pair **pairs)
 {
     print_family("kemari_vm_state", "gauge",
                  "Whether the VM is in this state.");
@@ -205,7 +207,7 @@ static void print_vms(struct kmr_info_pair **pairs)
     print_verify(pairs);
     PRINT_EACH(pair, pairs, "kemari_vm_backup_timestamp_seconds", "gauge",
                "Time when the last successful backup began, or 0.",
-               kmr_ctl_last_backup_get(pair->name));
+               kmr_ctl_last_backup_time(config, pair->name));
     print_family("kemari_vm_freeze_seconds", "summary",
                  "Time for which a checkpoint pauses the guest, over the last "
                  "1024 checkpoints.");
@@ -221,8 +223,9 @@ static void print_vms(struct kmr_info_pair **pairs)
 }
 
 /* A VM that has never run at this site has a record, but no pair. */
-static void print_sites(const json_t *records)
+static void print_sites(const xmlNode *config)
 {
+    json_auto_t *records = kmr_ctl_site_record_list(config);
     const char *name = "kemari_vm_site_copy_timestamp_seconds";
     const json_t *record;
     size_t i;
@@ -237,8 +240,9 @@ static void print_sites(const json_t *records)
     }
 }
 
-static void print_operations(const json_t *operations)
+static void print_operations(const xmlNode *config)
 {
+    json_auto_t *operations = kmr_ctl_unfinished_list(config);
     const char *name = "kemari_vm_unfinished_operation";
     const json_t *operation;
     size_t i;
@@ -338,6 +342,9 @@ static int metrics_main(const struct kmr_ctl_args *args)
     print_flag("kemari_up", status->present,
                "Whether kemarid responds on this node.");
     if (status->present) {
+        KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {
+            .timeout_ms = CIB_TIMEOUT_MS
+        };
         struct kmr_info_pair **pairs = NULL;
         g_autofree char *votes = kmr_ctl_critical_nodes_query_votes();
 
@@ -354,10 +361,11 @@ static int metrics_main(const struct kmr_ctl_args *args)
                        "Whether libvirtd responds on this node.");
         }
         print_state_usage();
+        QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
         kmr_ctl_hosts_diagnose(status, health, votes);
-        print_vms(pairs);
-        print_sites(kmr_ctl_site_record_cached());
-        print_operations(kmr_ctl_unfinished_cached());
+        print_vms(cluster.config, pairs);
+        print_sites(cluster.config);
+        print_operations(cluster.config);
     }
     print_conditions(status->diagnosis);
     if (health) {

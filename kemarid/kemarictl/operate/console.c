@@ -337,18 +337,15 @@ static int console_main(const struct kmr_ctl_args *args)
         .force = kmr_ctl_command_flag(args, "--force"),
         .input = input,
     };
-    g_autofree char *error = NULL;
-    int err = CATCH(&error, check(&vm)), status;
 
-    if (!err) {
-        console.domain = domain_of(&vm);
-        CATCH(&error, attach(&console));
-    }
+    TRY(kmr_ctl_error_report_call(check(&vm)));
+    console.domain = domain_of(&vm);
+    int status = kmr_ctl_error_report(attach(&console));
+
     g_free(console.domain);
     g_free(console.uri);
     g_free(console.messages);
-    status = kmr_ctl_error_exit_status(error);
-    return err == -ENOTCONN ? KMR_CTL_NO_KEMARID : status;
+    return status;
 }
 
 static const struct kmr_ctl_option options[] = {
