@@ -189,6 +189,7 @@ kemarictl_SOURCES = \
 	%D%/operate/rebalance.c \
 	%D%/operate/reboot.c \
 	%D%/operate/replica_choice.c \
+	%D%/operate/standby_places.c %D%/operate/standby_places.h \
 	%D%/operate/upgrade.c \
 	%D%/operate/upgrade_node.c %D%/operate/upgrade_node.h \
 	%D%/operate/verify.c \

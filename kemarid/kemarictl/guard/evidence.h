@@ -49,6 +49,8 @@ struct kmr_ctl_evidence {
     const struct kmr_ctl_plan *plan;
     /* The caller sets this to ask no node, and to seek no better standby. */
     bool hasty;
+    /* It sets this to get the upsets that would happen without the plan, too. */
+    bool counts_all;
 
     struct kmr_ctl_boot **boots;
     struct kmr_ctl_upset **upsets;
@@ -56,7 +58,7 @@ struct kmr_ctl_evidence {
     struct kmr_ctl_claim **claims; /* only if the plan defines a VM */
 };
 
-/* Fills in the members after `hasty`. Only an `edit` of the plan can fail. */
+/* Fills in the members after `counts_all`. Only an `edit` of the plan can fail. */
 kmr_err kmr_ctl_evidence_gather(struct kmr_ctl_evidence *evidence);
 
 /* Returns the status of `vm`, which is empty if kemarid does not know it. */

@@ -214,6 +214,21 @@ static bool is_known(const struct kmr_ctl_evidence *evidence,
 }
 
 /* `anyway` is the cluster without the plan. It is asked only if that matters. */
+static bool is_caused(struct kmr_ctl_evidence *evidence, struct stage *anyway,
+                      const struct kmr_ctl_fate *fate)
+{
+    if (evidence->counts_all) {
+        return true;
+    }
+    if (!ask(evidence, anyway)) {
+        return false;
+    }
+    auto usual = kmr_ctl_schedule_fate(anyway->fates, fate->id);
+
+    return *usual->to && (!g_str_equal(usual->to, fate->to) ||
+                          usual->restarts != fate->restarts);
+}
+
 static void find_upsets(struct kmr_ctl_evidence *evidence, struct stage *stage,
                         struct stage *anyway)
 {
@@ -227,14 +242,7 @@ static void find_upsets(struct kmr_ctl_evidence *evidence, struct stage *stage,
         const char *from = upset.pair ? upset.pair->primary.node : fate->from;
 
         if (!is_upset(evidence, fate, from) || is_known(evidence, fate) ||
-            !ask(evidence, anyway)) {
-            continue;
-        }
-        const struct kmr_ctl_fate *usual =
-            kmr_ctl_schedule_fate(anyway->fates, fate->id);
-
-        if (!*usual->to || (g_str_equal(usual->to, fate->to) &&
-                            usual->restarts == fate->restarts)) {
+            !is_caused(evidence, anyway, fate)) {
             continue;
         }
         if (!*fate->to || (fate->restarts && fate->is_guest)) {
@@ -270,7 +278,7 @@ static bool needs_scheduler(const struct kmr_ctl_evidence *evidence)
             return true;
         }
     }
-    return false;
+    return entangled && evidence->counts_all;
 }
 
 kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)

@@ -12,6 +12,7 @@
 
 #include <glib.h>
 
+#include "kemarictl/operate/standby_places.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
@@ -85,9 +86,18 @@ static kmr_err apply_constraints(struct rebalance *state, json_t **plan)
     clear(state);
     state->bound = json_array();
     state->aligned = json_array();
-    err = kmr_ctl_consequences_place_standbys(state->bound, state->aligned);
-    if (err) {
-        return kmr_ctl_error_prefix(err, "cannot rebalance: ");
+    struct kmr_ctl_standby_places places;
+
+    TRY(kmr_ctl_error_prefix(kmr_ctl_standby_places_find(&places),
+                             "cannot rebalance: "));
+    KMR_INFO_EACH(vm, places.bound) {
+        json_array_append_new(state->bound, json_string(vm));
+    }
+    KMR_INFO_EACH(move, places.moves) {
+        json_array_append_new(state->aligned,
+                              json_pack("{s:s, s:s, s:s, s:s}", "vm", move->vm,
+                                        "role", "standby", "from", move->from,
+                                        "to", move->to));
     }
     do {
         err = refresh_plan(state, plan);
