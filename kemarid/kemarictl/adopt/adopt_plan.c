@@ -178,20 +178,18 @@ static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
 /* Gets the disks and NICs of the running domain, as a text to g_free(). */
 static kmr_err read_backends(const char *vm, char **ret_text)
 {
-    g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_local_domain_full_xml(vm, &doc);
+    struct kmr_ctl_domain *domain = NULL;
 
-    if (!err) {
-        kmr_xml_drop_all(xmlDocGetRootElement(doc),
-                         "*[not(self::devices)] | "
-                         "devices/*[not(self::disk or self::interface)]");
-        *ret_text = kmr_xml_dump(doc, "UTF-8");
-    }
-    return err;
+    TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_FULL, &domain));
+    kmr_xml_drop_all(domain->root,
+                     "*[not(self::devices)] | "
+                     "devices/*[not(self::disk or self::interface)]");
+    *ret_text = g_strdup(kmr_ctl_domain_dump(domain));
+    return 0;
 }
 
 static enum kmr_ctl_storage choose_storage(const struct kmr_ctl_args *args,
-                                           xmlDoc *domain)
+                                           const struct kmr_ctl_domain *domain)
 {
     if (kmr_ctl_command_flag(args, "--disks=replicated")) {
         return KMR_CTL_STORAGE_REPLICATED;
@@ -212,42 +210,40 @@ static kmr_err build_definition(const struct kmr_ctl_operation *op,
     const struct kmr_ctl_args *args = op->args;
     const char *vm = transfer->vm;
     g_autoptr(GString) chain = g_string_new(NULL);
-    xmlDoc *next = NULL, *live = NULL;
-    int err = kmr_ctl_local_domain_xml(vm, false, &next);
+    struct kmr_ctl_domain *next = NULL, *live = NULL;
 
-    if (!err && transfer->running && !kmr_ctl_command_flag(args, "--reboot")) {
-        err = read_backends(vm, &plan->backends);
-        err = err ? err : kmr_ctl_local_domain_xml(vm, true, &live);
+    TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_NEXT_BOOT, &next));
+    if (transfer->running && !kmr_ctl_command_flag(args, "--reboot")) {
+        TRY(read_backends(vm, &plan->backends));
+        TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_MIGRATABLE, &live));
     }
     /* `virsh edit` can name a volume for the TPM's state without a reboot. */
-    if (live && kmr_domxml_tpm_image(xmlDocGetRootElement(next))) {
-        kmr_domxml_tpm_add_image(xmlDocGetRootElement(live),
-                                 xmlDocGetRootElement(next), false);
+    if (live && next->tpm_image) {
+        kmr_domxml_tpm_add_image(live->root, next->root, false);
+        TRY(kmr_ctl_domain_refresh(live));
     }
-    if (!err) {
-        transfer->libvirt_xml = kmr_xml_dump(next, "UTF-8");
-        kmr_ctl_backing_chain_complete(next, chain);
-        plan->definition = g_new0(struct kmr_ctl_definition, 1);
-        plan->definition->storage = choose_storage(args, live ? live : next);
-        transfer->replicated =
-            plan->definition->storage == KMR_CTL_STORAGE_REPLICATED;
-        transfer->reserved =
-            plan->definition->storage == KMR_CTL_STORAGE_RESERVED;
-        plan->definition->vm = g_strdup(vm);
-        plan->definition->xml = convert(live, next, transfer->replicated, args,
-                                        &plan->method, ret_reason);
-        plan->pause_s =
-            kmr_ctl_transfer_save_pause_s(live, plan->method ==
-                                                    KMR_CTL_ADOPT_MIGRATE);
-    }
+    xmlDoc *live_doc = live ? live->root->doc : NULL;
+
+    transfer->libvirt_xml = kmr_xml_dump(next->root->doc, "UTF-8");
+    TRY(kmr_ctl_backing_chain_complete(next, chain));
+    plan->definition = g_new0(struct kmr_ctl_definition, 1);
+    plan->definition->storage = choose_storage(args, live ? live : next);
+    transfer->replicated =
+        plan->definition->storage == KMR_CTL_STORAGE_REPLICATED;
+    transfer->reserved = plan->definition->storage == KMR_CTL_STORAGE_RESERVED;
+    plan->definition->vm = g_strdup(vm);
+    plan->definition->xml =
+        convert(live_doc, next->root->doc, transfer->replicated, args,
+                &plan->method, ret_reason);
+    plan->pause_s =
+        kmr_ctl_transfer_save_pause_s(live_doc,
+                                      plan->method == KMR_CTL_ADOPT_MIGRATE);
     /* A guest that keeps running has the chain that its QEMU has open. */
-    if (!err && plan->method == KMR_CTL_ADOPT_BOOT && chain->len > 0) {
-        fputs(chain->str, stdout);
-        err = plan->definition->xml ? kmr_ctl_backing_chain_confirm(op) : 0;
+    if (plan->method != KMR_CTL_ADOPT_BOOT || chain->len == 0) {
+        return 0;
     }
-    xmlFreeDoc(next);
-    xmlFreeDoc(live);
-    return err;
+    fputs(chain->str, stdout);
+    return plan->definition->xml ? kmr_ctl_backing_chain_confirm(op) : 0;
 }
 
 /* ---- The plan ---- */
@@ -306,7 +302,7 @@ kmr_err kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
     }
     TRY(kmr_ctl_definition_pin(plan->definition, NULL));
     TRY(kmr_ctl_definition_validate(plan->definition));
-    TRY(kmr_ctl_definition_pin_check_tpm(plan->definition->xml));
+    TRY(kmr_ctl_definition_pin_check_tpm(plan->definition->domain));
     TRY(kmr_ctl_definition_conflict_check(op->vm.cluster.config,
                                           plan->definition));
     puts("Checking the nodes");
@@ -354,13 +350,13 @@ kmr_err kmr_ctl_adopt_plan_check(const struct kmr_ctl_adopt_plan *plan,
                                  const struct kmr_ctl_transfer *transfer)
 {
     g_autofree char *xml = NULL, *backends = NULL;
-    g_autoptr(xmlDoc) next = NULL;
+    struct kmr_ctl_domain *next = NULL;
 
-    TRY(kmr_ctl_local_domain_xml(transfer->vm, false, &next));
+    TRY(kmr_ctl_local_domain_read(transfer->vm, KMR_CTL_VIEW_NEXT_BOOT, &next));
     if (plan->backends) {
         TRY(read_backends(transfer->vm, &backends));
     }
-    xml = kmr_xml_dump(next, "UTF-8");
+    xml = kmr_xml_dump(next->root->doc, "UTF-8");
     if (g_strcmp0(xml, transfer->libvirt_xml) != 0 ||
         g_strcmp0(backends, plan->backends) != 0) {
         return kmr_ctl_fail(

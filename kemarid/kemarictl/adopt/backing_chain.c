@@ -4,7 +4,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -63,7 +62,8 @@ static const char *add_base(xmlNode *layer, const char *overlay,
     if (fd == -ELOOP) {
         return "it " KMR_SAFEPATH_REFUSED;
     }
-    if (fd < 0 || fstat(fd, &status) != 0 || !(real = realpath(path, NULL))) {
+    real = realpath(path, NULL);
+    if (fd < 0 || !real || fstat(fd, &status) != 0) {
         return strerror(fd < 0 ? -fd : errno);
     }
     if (!S_ISREG(status.st_mode) && !S_ISBLK(status.st_mode)) {
@@ -82,57 +82,48 @@ static const char *add_base(xmlNode *layer, const char *overlay,
     return NULL;
 }
 
-/* Returns true if a layer from `layer` upward, except itself, has `path`. */
-static bool repeats(const xmlNode *layer, const char *path)
-{
-    char other[PATH_MAX];
-
-    while (kmr_xml_is(layer, "backingStore")) {
-        layer = layer->parent;
-        if (kmr_ctl_storage_mode_find_path(layer, other) &&
-            strcmp(other, path) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* What stays incomplete is refused later, by the check of the domain. */
-static void complete_disk(xmlNode *disk, GString *report)
+static void complete_disk(const struct kmr_ctl_disk *disk, GString *report)
 {
-    unsigned depth = 0;
+    g_autoptr(GHashTable) seen = g_hash_table_new(g_str_hash, g_str_equal);
+    const struct kmr_ctl_disk *layer = disk;
 
-    for (xmlNode *layer = disk; layer && depth++ < DEPTH_MAX;
-         layer = kmr_xml_child(layer, "backingStore")) {
+    for (unsigned depth = 0; layer && depth < DEPTH_MAX; depth++) {
+        const char *path = kmr_ctl_storage_mode_find_path(layer);
+        bool repeats = path && !g_hash_table_add(seen, (char *)path);
         struct kmr_qcow2 header;
-        char path[PATH_MAX];
-        const char *objection;
 
-        if (kmr_xml_child(layer, "backingStore") ||
-            !kmr_xml_find(layer, "(driver|format)[@type='qcow2']") ||
-            !kmr_ctl_storage_mode_find_path(layer, path) ||
+        if (kmr_xml_child(layer->element, "backingStore") || !path ||
+            strcmp(layer->format, "qcow2") != 0 ||
             kmr_image_qcow2_header(path, &header) != 0 || !header.has_backing) {
+            layer = layer->backing;
             continue;
         }
-        objection = repeats(layer, path) ? "the chain is a loop"
-                                         : find_objection(&header);
-        if (objection || (objection = add_base(layer, path, &header, report))) {
+        const char *objection =
+            repeats ? "the chain is a loop" : find_objection(&header);
+
+        if (!objection) {
+            objection = add_base(layer->element, path, &header, report);
+        }
+        if (objection) {
             g_autofree char *name = g_strescape(header.backing, NULL);
 
             g_string_append_printf(report,
                                    "%-8s %s cannot be based on %s: %s\n",
                                    "ERROR", path, name, objection);
+            return;
         }
+        layer = kmr_ctl_disk_read(layer->element)->backing;
     }
 }
 
-void kmr_ctl_backing_chain_complete(xmlDoc *domain, GString *report)
+kmr_err kmr_ctl_backing_chain_complete(struct kmr_ctl_domain *domain,
+                                       GString *report)
 {
-    for (xmlNode *n =
-             kmr_xml_find(xmlDocGetRootElement(domain), "devices/disk");
-         n; n = kmr_xml_find(n, "following-sibling::disk")) {
-        complete_disk(n, report);
+    KMR_CTL_EACH_DISK(disk, domain) {
+        complete_disk(disk, report);
     }
+    return kmr_ctl_domain_refresh(domain);
 }
 
 kmr_err kmr_ctl_backing_chain_confirm(const struct kmr_ctl_operation *op)

@@ -10,8 +10,8 @@
  */
 
 #include <glib.h>
-#include <libxml/tree.h>
 
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
 
@@ -21,7 +21,8 @@
  * Adds the backing images that only the headers name to the disks of `domain`.
  * Appends a line to `report` for each one, and for each that cannot be added.
  */
-void kmr_ctl_backing_chain_complete(xmlDoc *domain, GString *report);
+kmr_err kmr_ctl_backing_chain_complete(struct kmr_ctl_domain *domain,
+                                       GString *report);
 
 /* Gets the consent to a printed report. Follows error.h. */
 kmr_err kmr_ctl_backing_chain_confirm(const struct kmr_ctl_operation *op);

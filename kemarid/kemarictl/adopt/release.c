@@ -171,15 +171,13 @@ static kmr_err prepare_definition(struct release *release, const char *xml)
 
 static kmr_err read_devices(const char *vm, char **ret_text)
 {
-    g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_local_domain_full_xml(vm, &doc);
+    struct kmr_ctl_domain *domain = NULL;
 
-    if (!err) {
-        kmr_xml_drop_all(xmlDocGetRootElement(doc),
-                         "*[not(self::devices)] | devices/*/target/@state");
-        *ret_text = kmr_xml_dump(doc, "UTF-8");
-    }
-    return err;
+    TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_FULL, &domain));
+    kmr_xml_drop_all(domain->root,
+                     "*[not(self::devices)] | devices/*/target/@state");
+    *ret_text = g_strdup(kmr_ctl_domain_dump(domain));
+    return 0;
 }
 
 /* Chooses between a live migration and a save, and says what that means. */
@@ -207,25 +205,23 @@ static kmr_err prepare_live(struct release *release, bool save)
         .role = KMR_DOMXML_PLAIN,
         .replicated = release->transfer.replicated,
     };
-    g_autofree char *xml = NULL, *error = NULL;
-    struct kmr_domxml *dom = NULL;
-    xmlDoc *live;
-    int err;
+    struct kmr_ctl_domain *live = NULL;
 
     TRY(read_devices(release->transfer.vm, &release->devices));
-    TRY(kmr_ctl_local_domain_xml(release->transfer.vm, true, &live));
-    xml = kmr_xml_dump(live, "UTF-8");
-    if ((err = CATCH(&error, kmr_ctl_transfer_save_check_domain(live))) ||
-        (err = kmr_domxml_read_text(xml, strlen(xml), "", &dom, NULL)) ||
-        (err = kmr_domxml_derive(dom, NULL, &plain, &release->live_xml))) {
-        err = kmr_ctl_fail(err, "%s; use --reboot",
-                           error ? error : "the live domain XML is unusable");
-    } else {
-        choose_method(release, live, save);
+    TRY(kmr_ctl_local_domain_read(release->transfer.vm, KMR_CTL_VIEW_MIGRATABLE,
+                                  &live));
+    int err = kmr_ctl_transfer_save_check_domain(live->root->doc);
+
+    if (err) {
+        return kmr_ctl_fail(err, "%s; use --reboot", kmr_ctl_last_error());
     }
-    kmr_domxml_free(dom);
-    xmlFreeDoc(live);
-    return err;
+    err = kmr_domxml_derive(live->dom, NULL, &plain, &release->live_xml);
+    if (err) {
+        return kmr_ctl_fail(err,
+                            "the live domain XML is unusable; use --reboot");
+    }
+    choose_method(release, live->root->doc, save);
+    return 0;
 }
 
 static kmr_err plan(struct kmr_ctl_operation *op,

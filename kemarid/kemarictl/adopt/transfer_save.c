@@ -14,7 +14,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <glib.h>
@@ -29,6 +28,7 @@
 #include "kemarictl/adopt/transfer_xml.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/free_space.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
@@ -86,7 +86,7 @@ kmr_err kmr_ctl_transfer_save_check_domain(xmlDoc *live)
         (kmr_ctl_undo_space_size(state_bytes(live)) >> 20) + DEVICES_MIB;
     uint64_t free_mib;
     g_autofree char *vm = kmr_domxml_read_vm(xmlDocGetRootElement(live));
-    struct statvfs fs = { 0 };
+    struct kmr_ctl_free_space space = {};
 
     /* See docs/develop/qemu-bugs.md. */
     if (kmr_xml_find(xmlDocGetRootElement(live),
@@ -95,8 +95,8 @@ kmr_err kmr_ctl_transfer_save_check_domain(xmlDoc *live)
                             "QEMU cannot reliably restore virtio video "
                             "with several heads");
     }
-    statvfs(KMR_SAVED_STATE_DIR, &fs);
-    free_mib = (uint64_t)fs.f_bavail * fs.f_frsize >> 20;
+    QUIETLY(kmr_ctl_free_space_get(KMR_SAVED_STATE_DIR, &space));
+    free_mib = space.bytes >> 20;
     if (free_mib < needed_mib) {
         return kmr_ctl_fail(-ENOSPC,
                             "saving the guest's memory needs %" PRIu64
@@ -295,24 +295,23 @@ static kmr_err save_paused(const struct kmr_ctl_transfer *transfer,
 static kmr_err save(struct kmr_ctl_transfer *transfer, const char *xml,
                     kmr_ctl_transfer_live_cb cb, void *user)
 {
-    xmlDoc *live;
-    int err = 0;
+    struct kmr_ctl_domain *domain = NULL;
 
-    TRY(kmr_ctl_local_domain_xml(transfer->vm, true, &live));
+    TRY(kmr_ctl_local_domain_read(transfer->vm, KMR_CTL_VIEW_MIGRATABLE,
+                                  &domain));
+    xmlDoc *live = domain->root->doc;
+
     json_decref(transfer->evidence);
     transfer->evidence = collect_evidence(transfer->vm, live);
-    /* A stock QEMU can get the guest back only from a complete state. */
-    err = cb ? kmr_ctl_undo_space_reserve(transfer->vm, state_bytes(live))
-             : save_paused(transfer, xml, state_bytes(live));
-    if (!err && cb) {
-        g_autoptr(xmlDoc) other = xml ? kmr_xml_parse(xml, strlen(xml)) : NULL;
-
-        err = kmr_ctl_transfer_live_save(transfer, other ? other : live, cb,
-                                         user);
-    }
-    xmlFreeDoc(live);
-    if (err) {
-        return err;
+    if (cb) {
+        if (xml) {
+            TRY(kmr_ctl_domain_parse(xml, transfer->vm, &domain));
+        }
+        /* A stock QEMU can get the guest back only from a complete state. */
+        TRY(kmr_ctl_undo_space_reserve(transfer->vm, state_bytes(live)));
+        TRY(kmr_ctl_transfer_live_save(transfer, domain->root->doc, cb, user));
+    } else {
+        TRY(save_paused(transfer, xml, state_bytes(live)));
     }
     json_object_set_new(transfer->evidence, "after",
                         take_stamps(

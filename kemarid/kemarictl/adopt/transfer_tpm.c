@@ -35,7 +35,7 @@ static kmr_err move_state(const char *xml, const char *uuid)
 
     TRY(kmr_ctl_domain_parse(xml, "the definition", &domain));
     if (domain->tpm_image) {
-        TRY(kmr_ctl_tpm_image_read(domain->tpm_image->element, &state));
+        TRY(kmr_ctl_tpm_image_read(domain->tpm_image, &state));
     }
     if (!state) {
         printf("The TPM state image is empty or missing, so libvirt "
@@ -46,7 +46,7 @@ static kmr_err move_state(const char *xml, const char *uuid)
     puts("Moving the TPM's state to libvirt");
     TRY(kmr_ctl_swtpm_write(uuid, state));
     TRY(kmr_ctl_swtpm_make_spare(uuid));
-    return kmr_ctl_tpm_image_erase(domain->tpm_image->element);
+    return kmr_ctl_tpm_image_erase(domain->tpm_image);
 }
 
 kmr_err kmr_ctl_transfer_tpm_give_back(const xmlNode *config,

@@ -14,16 +14,14 @@
 #include <stdio.h>
 
 #include "common/safepath.h"
-#include "hypervisor/domxml_disks.h"
-#include "hypervisor/xmltree.h"
 #include "kemarictl/backup/backup_job.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/disk_copy.h"
 #include "kemarictl/disk/image_tool.h"
-#include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/nvram.h"
 #include "kemarictl/vm/pair_status.h"
 
@@ -59,16 +57,14 @@ static kmr_err find_scratch(const struct kmr_ctl_args *args, char **ret_path)
         err, "the scratch directory (--scratch) is refused: ");
 }
 
-static kmr_err check_domain(const char *vm, const struct kmr_domxml *dom,
+static kmr_err check_domain(const char *vm, const struct kmr_ctl_domain *domain,
                             const char *store)
 {
-    const xmlNode *first = kmr_domxml_next_writable(dom, NULL);
-
-    if (!first) {
+    if (!kmr_ctl_domain_writable(domain->disks)) {
         return kmr_ctl_fail(-ENOENT, "%s has no writable disk", vm);
     }
     /* --keep would remove that VM's backups. */
-    if (kmr_ctl_backup_store_is_foreign(store, dom)) {
+    if (kmr_ctl_backup_store_is_foreign(store, domain->uuid)) {
         return kmr_ctl_fail(
             -EEXIST,
             "%s has the backups of a VM with another UUID; rename it, or use "
@@ -76,15 +72,10 @@ static kmr_err check_domain(const char *vm, const struct kmr_domxml *dom,
             store);
     }
     printf("Plan: %s is copied to %s.\n", vm, store);
-    for (const xmlNode *n = first->parent->children; n; n = n->next) {
-        char target[64];
-
-        if (kmr_xml_is(n, "disk") && !kmr_domxml_is_writable(n) &&
-            kmr_xml_find(n, "source/@*[name()!='index']")) {
-            kmr_xml_prop(kmr_xml_child(n, "target"), "dev", target,
-                         sizeof(target));
+    KMR_CTL_EACH_DISK(disk, domain) {
+        if (!disk->writable && disk->kind != KMR_CTL_DISK_EMPTY) {
             printf("  %s is NOT backed up: it is read-only or removable\n",
-                   target);
+                   disk->target);
         }
     }
     return 0;
@@ -93,33 +84,20 @@ static kmr_err check_domain(const char *vm, const struct kmr_domxml *dom,
 kmr_err kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    g_autofree char *live = NULL;
-    struct kmr_domxml_error error;
-    struct kmr_domxml *dom;
-    const char *xml;
-    int err;
+    struct kmr_ctl_domain *live = NULL;
 
     /* Only QEMU knows that the image has old data in place of a lost sector. */
     if (!vm->primary[0] && vm->pair->verify.lost_bytes > 0) {
         return kmr_ctl_fail(-EIO, "%s is not backed up: %s", vm->name,
                             vm->pair->verify.mismatch);
     }
-    if ((err = kmr_ctl_vm_check_data(vm)) ||
-        (err = kmr_ctl_backup_check_store(store)) ||
-        (vm->runs_here &&
-         ((err = find_scratch(op->args, NULL)) ||
-          (err = kmr_ctl_program_virsh(KMR_ARGV("dumpxml", vm->name), NULL,
-                                       TOOL_TIMEOUT_MS, &live))))) {
-        return err;
+    TRY(kmr_ctl_vm_check_data(vm));
+    TRY(kmr_ctl_backup_check_store(store));
+    if (vm->runs_here) {
+        TRY(find_scratch(op->args, NULL));
+        TRY(kmr_ctl_local_domain_read(vm->name, KMR_CTL_VIEW_FULL, &live));
     }
-    xml = live ? live : vm->definition->xml;
-    if ((err =
-             kmr_domxml_read_text(xml, strlen(xml), vm->name, &dom, &error))) {
-        return kmr_ctl_fail(err, "%s", error.text);
-    }
-    err = check_domain(vm->name, dom, store);
-    kmr_domxml_free(dom);
-    return err;
+    return check_domain(vm->name, live ? live : vm->definition->domain, store);
 }
 
 /* ---- The copy ---- */
@@ -195,33 +173,27 @@ static kmr_err copy_disk(const char *vm, struct kmr_ctl_copy_end source,
 static kmr_err copy_all(const char *vm, const char *socket, const char *path,
                         const char *parent)
 {
-    g_autofree char *nvram = NULL;
-    struct kmr_domxml *dom;
-    int err = 0;
+    struct kmr_ctl_domain *domain = NULL;
 
-    TRY(kmr_ctl_backup_store_domain(path, &dom));
-    if ((nvram = kmr_ctl_replica_images_nvram(dom))) {
+    TRY(kmr_ctl_backup_store_domain(path, &domain));
+    if (domain->nvram) {
         KMR_CTL_FD_AUTO int fd =
             kmr_ctl_root_dir_create(path, KMR_CTL_BACKUP_NVRAM);
 
-        err = fd < 0 ? fd : kmr_ctl_disk_copy_nvram(nvram, fd);
+        TRY(fd < 0 ? fd : kmr_ctl_disk_copy_nvram(domain->nvram, fd));
     }
-    for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL);
-         disk && !err; disk = kmr_domxml_next_writable(dom, disk)) {
+    KMR_CTL_EACH_WRITABLE(disk, domain) {
         KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = NULL;
-        char target[64];
         const struct kmr_ctl_copy_end export = { .socket = socket,
-                                                 .export = target };
+                                                 .export = disk->target };
 
-        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
-                     sizeof(target));
-        err = socket ? 0 : kmr_ctl_chain_open(disk, &chain);
-        err = err ? err
-                  : copy_disk(vm, chain ? *KMR_CTL_COPY_END(chain) : export,
-                              target, path, parent);
+        if (!socket) {
+            TRY(kmr_ctl_chain_open(disk, &chain));
+        }
+        TRY(copy_disk(vm, chain ? *KMR_CTL_COPY_END(chain) : export,
+                      disk->target, path, parent));
     }
-    kmr_domxml_free(dom);
-    return err;
+    return 0;
 }
 
 kmr_err kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm,

@@ -9,8 +9,6 @@
 #include <unistd.h>
 
 #include "common/vm_id.h"
-#include "hypervisor/domxml_disks.h"
-#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/backup/restore.h"
 #include "kemarictl/define/definition_conflict.h"
@@ -18,10 +16,10 @@
 #include "kemarictl/define/provision.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/image_tool.h"
-#include "kemarictl/disk/replica_images.h"
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/new_name.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/records.h"
 #include "kemarictl/util/interrupt.h"
@@ -46,28 +44,23 @@ struct recovery {
 /* ---- The new domain ---- */
 
 /* A backup has the whole disk, so the new image needs no base. */
-static void relocate(xmlNode *disk, const char *vm, const char *directory)
+static void relocate(struct kmr_ctl_disk *disk, const char *vm,
+                     const char *directory)
 {
-    g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
-    const char *format = kmr_domxml_tpm_is_image(disk) ? "raw" : "qcow2";
-    g_autofree char *name = g_strdup_printf("%s-%s.%s", vm, target, format);
+    const char *format = disk->is_tpm ? "raw" : "qcow2";
+    const char *name = kmr_ctl_text("%s-%s.%s", vm, disk->target, format);
     g_autofree char *path = g_canonicalize_filename(name, directory);
 
-    kmr_xml_drop_all(disk, "source | backingStore | auth | shareable");
-    kmr_xml_set(disk, "type", "file");
-    kmr_xml_set(kmr_xml_ensure_child(disk, "driver"), "type", format);
-    kmr_xml_set(kmr_xml_ensure_child(disk, "source"), "file", path);
+    kmr_xml_drop_all(disk->element, "source | shareable");
+    kmr_ctl_disk_set_source(disk, KMR_CTL_DISK_FILE, path, format);
 }
 
-static void eject_if_missing(xmlNode *disk)
+static void eject_if_missing(const struct kmr_ctl_disk *disk)
 {
-    char path[PATH_MAX];
-
-    if (kmr_xml_prop_is(disk, "device", "cdrom") &&
-        kmr_ctl_replica_images_source_path(disk, path) &&
-        access(path, F_OK) != 0) {
-        printf("  %s is missing, so its drive is empty\n", path);
-        kmr_xml_drop_all(disk, "source | backingStore");
+    if (kmr_xml_prop_is(disk->element, "device", "cdrom") && disk->path &&
+        g_path_is_absolute(disk->path) && access(disk->path, F_OK) != 0) {
+        printf("  %s is missing, so its drive is empty\n", disk->path);
+        kmr_xml_drop_all(disk->element, "source | backingStore");
     }
 }
 
@@ -101,13 +94,13 @@ static kmr_err build_definition(struct kmr_ctl_operation *op)
         g_canonicalize_filename(images ? images : IMAGES_DEFAULT, NULL);
     struct recovery *recovery = op->state;
     struct kmr_ctl_definition *new;
-    struct kmr_domxml *dom;
-    xmlNode *root;
+    struct kmr_ctl_domain *domain = NULL;
 
-    TRY(kmr_ctl_backup_store_domain(recovery->backup, &dom));
-    root = xmlDocGetRootElement(kmr_domxml_doc(dom));
+    TRY(kmr_ctl_backup_store_domain(recovery->backup, &domain));
+    xmlNode *root = domain->root;
+
     /* The backups of a renamed VM have its former name. */
-    if (strcmp(kmr_domxml_name(dom), op->vm.name) != 0) {
+    if (strcmp(domain->vm, op->vm.name) != 0) {
         g_autofree char *name = kmr_vm_id_name(op->vm.name);
 
         xmlNodeSetContent(kmr_xml_child(root, "name"), NULL);
@@ -116,11 +109,11 @@ static kmr_err build_definition(struct kmr_ctl_operation *op)
     if (recovery->vm) {
         make_copy(root, kmr_ctl_command_flag(op->args, "--new-macs"));
     }
-    for (xmlNode *n = kmr_xml_find(root, "devices/disk"); n; n = n->next) {
-        if (kmr_domxml_is_writable(n)) {
-            relocate(n, op->vm.name, directory);
-        } else if (kmr_xml_is(n, "disk")) {
-            eject_if_missing(n);
+    KMR_CTL_EACH_DISK(disk, domain) {
+        if (disk->writable) {
+            relocate(disk, op->vm.name, directory);
+        } else {
+            eject_if_missing(disk);
         }
     }
     new = recovery->definition = g_new0(struct kmr_ctl_definition, 1);
@@ -128,7 +121,6 @@ static kmr_err build_definition(struct kmr_ctl_operation *op)
     new->xml = kmr_xml_dump(root->doc, "UTF-8");
     new->storage = KMR_CTL_STORAGE_REPLICATED;
     new->origin = g_strdup(op->vm.node);
-    kmr_domxml_free(dom);
     TRY(kmr_ctl_definition_pin(new, NULL));
     TRY(kmr_ctl_definition_validate(new));
     return kmr_ctl_definition_conflict_check(op->vm.cluster.config, new);
@@ -152,9 +144,10 @@ static kmr_err add_image(struct recovery *recovery,
     return 0;
 }
 
-static kmr_err plan_disk(struct recovery *recovery, const xmlNode *disk)
+static kmr_err plan_disk(struct recovery *recovery,
+                         const struct kmr_ctl_disk *disk)
 {
-    g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
+    const char *target = disk->target;
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *saved = NULL;
     struct kmr_ctl_restore_image *image;
     uint64_t bytes, room;
@@ -168,22 +161,18 @@ static kmr_err plan_disk(struct recovery *recovery, const xmlNode *disk)
 
 static kmr_err plan_images(struct recovery *recovery)
 {
-    struct kmr_domxml *dom =
-        kmr_ctl_definition_conflict_parse(recovery->definition);
-    g_autofree char *nvram = kmr_ctl_replica_images_nvram(dom);
+    const struct kmr_ctl_domain *domain = recovery->definition->domain;
     g_autofree char *saved =
         g_build_filename(recovery->backup, KMR_CTL_BACKUP_NVRAM, NULL);
-    const xmlNode *disk = NULL;
-    int err = 0;
 
-    while (!err && (disk = kmr_domxml_next_writable(dom, disk))) {
-        err = plan_disk(recovery, disk);
+    KMR_CTL_EACH_WRITABLE(disk, domain) {
+        TRY(plan_disk(recovery, disk));
     }
-    if (!err && nvram && access(saved, F_OK) == 0) {
-        err = add_image(recovery, kmr_ctl_restore_image_nvram(nvram, saved));
+    if (domain->nvram && access(saved, F_OK) == 0) {
+        return add_image(recovery,
+                         kmr_ctl_restore_image_nvram(domain->nvram, saved));
     }
-    kmr_domxml_free(dom);
-    return err;
+    return 0;
 }
 
 /* ---- The phases ---- */

@@ -14,57 +14,38 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "hypervisor/domxml_disks.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/backup/backup_label.h"
 #include "kemarictl/backup/restore_replicas.h"
 #include "kemarictl/backup/undo_point.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/disk/replica_images.h"
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/nvram.h"
 
-#define FOR_EACH_DISK(disk, dom)                                          \
-    for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk; \
-         disk = kmr_domxml_next_writable(dom, disk))
-
 /* ---- The disks of the VM and of the backup ---- */
 
-/* Returns the text at an XPath, or "". Equal texts have the same address. */
-static const char *text_at(const xmlNode *disk, const char *path)
+/* Returns the writable disk of `domain` that has the target of `other`, or NULL. */
+static const struct kmr_ctl_disk *counterpart(
+    const struct kmr_ctl_domain *domain, const struct kmr_ctl_disk *other)
 {
-    g_autofree char *text = kmr_xml_text(kmr_xml_find(disk, path));
+    const struct kmr_ctl_disk *disk =
+        kmr_ctl_domain_disk(domain, other->target);
 
-    return g_intern_string(text ? text : "");
+    return disk && disk->writable ? disk : NULL;
 }
 
-static const char *target_of(const xmlNode *disk)
+static bool has_disks_of(const struct kmr_ctl_domain *other,
+                         const struct kmr_ctl_domain *domain)
 {
-    return text_at(disk, "target/@dev");
-}
-
-/* Returns the disk of `dom` that has the target of `other`, or NULL. */
-static const xmlNode *counterpart(const struct kmr_domxml *dom,
-                                  const xmlNode *other)
-{
-    FOR_EACH_DISK(disk, dom) {
-        if (target_of(disk) == target_of(other)) {
-            return disk;
-        }
-    }
-    return NULL;
-}
-
-static bool has_disks_of(const struct kmr_domxml *other,
-                         const struct kmr_domxml *dom)
-{
-    FOR_EACH_DISK(disk, dom) {
-        if (!counterpart(other, disk) || kmr_xml_child(disk, "shareable")) {
+    KMR_CTL_EACH_WRITABLE(disk, domain) {
+        if (!counterpart(other, disk) ||
+            kmr_xml_child(disk->element, "shareable")) {
             return false;
         }
     }
@@ -73,16 +54,12 @@ static bool has_disks_of(const struct kmr_domxml *other,
 
 static bool is_foreign(const struct kmr_ctl_restore *restore)
 {
-    return strcmp(kmr_domxml_uuid(restore->dom),
-                  kmr_domxml_uuid(restore->saved)) != 0;
+    return strcmp(restore->domain->uuid, restore->saved->uuid) != 0;
 }
 
-static kmr_err read_vm(const struct kmr_ctl_vm *vm, struct kmr_domxml **ret_dom)
+static kmr_err read_vm(const struct kmr_ctl_vm *vm,
+                       struct kmr_ctl_domain **ret_domain)
 {
-    const char *xml = vm->definition->xml;
-    struct kmr_domxml_error error;
-    int err;
-
     /* The next start would resume that memory on the restored disks. */
     if (kmr_saved_state_exists(vm->name)) {
         return kmr_ctl_fail(-EBUSY,
@@ -90,14 +67,13 @@ static kmr_err read_vm(const struct kmr_ctl_vm *vm, struct kmr_domxml **ret_dom)
                             "`kemarictl adopt` or `release` first",
                             vm->name);
     }
-    err = kmr_domxml_read_text(xml, strlen(xml), vm->name, ret_dom, &error);
-    return err ? kmr_ctl_fail(err, "%s", error.text) : 0;
+    *ret_domain = kmr_ctl_domain_copy(vm->definition->domain);
+    return 0;
 }
 
 kmr_err kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm)
 {
-    struct kmr_domxml *dom = NULL;
-    int err = 0;
+    struct kmr_ctl_domain *domain = NULL;
 
     if (vm->definition->storage == KMR_CTL_STORAGE_RESERVED) {
         return kmr_ctl_fail(-ENOTSUP,
@@ -105,21 +81,20 @@ kmr_err kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm)
                             "second site",
                             vm->name);
     }
-    TRY(read_vm(vm, &dom));
-    FOR_EACH_DISK(disk, dom) {
-        g_autofree char *path = kmr_ctl_chain_location(disk);
+    TRY(read_vm(vm, &domain));
+    KMR_CTL_EACH_WRITABLE(disk, domain) {
+        const char *path = kmr_ctl_chain_location(disk);
 
-        if (!err && (!path || kmr_xml_child(disk, "shareable"))) {
-            err = kmr_ctl_fail(
+        if (!path || kmr_xml_child(disk->element, "shareable")) {
+            return kmr_ctl_fail(
                 -ENOTSUP,
                 "disk %s of %s could not be restored, because it is %s",
-                target_of(disk), vm->name,
+                disk->target, vm->name,
                 path ? "shareable"
                      : "not a file, a block device or an NBD export");
         }
     }
-    kmr_domxml_free(dom);
-    return err;
+    return 0;
 }
 
 kmr_err kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
@@ -127,12 +102,10 @@ kmr_err kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
 {
     g_autofree char *path =
         g_build_filename(restore->store, restore->name, NULL);
-    int err;
 
-    if (!restore->dom &&
-        ((err = read_vm(vm, &restore->dom)) ||
-         (err = kmr_ctl_backup_store_domain(path, &restore->saved)))) {
-        return err;
+    if (!restore->domain) {
+        TRY(read_vm(vm, &restore->domain));
+        TRY(kmr_ctl_backup_store_domain(path, &restore->saved));
     }
     if (is_foreign(restore)) {
         return kmr_ctl_fail(
@@ -140,8 +113,8 @@ kmr_err kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
             "%s has another UUID than in %s; undefine it, and define it again",
             vm->name, path);
     }
-    if (!has_disks_of(restore->dom, restore->saved) ||
-        !has_disks_of(restore->saved, restore->dom)) {
+    if (!has_disks_of(restore->domain, restore->saved) ||
+        !has_disks_of(restore->saved, restore->domain)) {
         return kmr_ctl_fail(
             -EINVAL, "%s has other disks than in %s; run: kemarictl edit %s",
             vm->name, path, vm->name);
@@ -172,7 +145,8 @@ static struct kmr_ctl_replica own_replica(const struct kmr_ctl_vm *vm,
 
 /* The local copy of a disk that is not restored replaces all its replicas. */
 static kmr_err skip_disk(struct kmr_ctl_operation *op,
-                         const struct kmr_ctl_replica *own, const xmlNode *disk)
+                         const struct kmr_ctl_replica *own,
+                         const struct kmr_ctl_disk *disk)
 {
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = NULL;
     const struct kmr_ctl_vm *vm = &op->vm;
@@ -190,26 +164,26 @@ static kmr_err skip_disk(struct kmr_ctl_operation *op,
             vm->name);
     } else if (!(err = kmr_ctl_chain_open(disk, &chain))) {
         kmr_ctl_operation_loses(op, "  %s may be stale or changed on %s",
-                                target_of(disk), vm->node);
+                                disk->target, vm->node);
     }
     return kmr_ctl_error_prefix(
-        err,
-        "%s is not restored, so %s needs its image on %s: ", target_of(disk),
+        err, "%s is not restored, so %s needs its image on %s: ", disk->target,
         vm->name, vm->node);
 }
 
 static bool is_wanted(const struct kmr_ctl_restore *restore,
-                      const xmlNode *disk)
+                      const struct kmr_ctl_disk *disk)
 {
-    return !restore->disk || strcmp(restore->disk, target_of(disk)) == 0;
+    return !restore->disk || strcmp(restore->disk, disk->target) == 0;
 }
 
 /* An undo point has only the disks that its restore has replaced. */
-static bool is_saved(const struct kmr_ctl_restore *restore, const xmlNode *disk)
+static bool is_saved(const struct kmr_ctl_restore *restore,
+                     const struct kmr_ctl_disk *disk)
 {
     g_autofree char *image =
         g_strdup_printf("%s/%s/%s" KMR_CTL_BACKUP_IMAGE_SUFFIX, restore->store,
-                        restore->name, target_of(disk));
+                        restore->name, disk->target);
 
     return counterpart(restore->saved, disk) &&
            (kmr_ctl_backup_store_kind(restore->name) != KMR_CTL_BACKUP_UNDO ||
@@ -220,12 +194,12 @@ static kmr_err plan_disks(struct kmr_ctl_operation *op,
                           struct kmr_ctl_restore *restore, const char *path)
 {
     g_autofree char *saved = g_build_filename(path, KMR_CTL_BACKUP_NVRAM, NULL);
-    g_autofree char *nvram = kmr_ctl_replica_images_nvram(restore->dom);
+    const char *nvram = restore->domain->nvram;
     bool replicated = op->vm.definition->storage == KMR_CTL_STORAGE_REPLICATED;
 
     printf("%s: the backup %s is intact\n", op->vm.name, restore->name);
-    FOR_EACH_DISK(disk, restore->dom) {
-        const char *target = target_of(disk);
+    KMR_CTL_EACH_WRITABLE(disk, restore->domain) {
+        const char *target = disk->target;
         struct kmr_ctl_restore_image *image;
         int err = 0;
 
@@ -234,7 +208,7 @@ static kmr_err plan_disks(struct kmr_ctl_operation *op,
                    is_wanted(restore, disk) ? "in the backup" : "selected");
             restore->partial = true;
             err = replicated ? skip_disk(op, &restore->own, disk) : 0;
-        } else if (kmr_xml_child(disk, "shareable")) {
+        } else if (kmr_xml_child(disk->element, "shareable")) {
             printf("  %s is NOT restored: other VMs may be using it\n", target);
             restore->partial = true;
         } else if (!(err = kmr_ctl_restore_image_disk(disk, replicated, path,
@@ -247,10 +221,10 @@ static kmr_err plan_disks(struct kmr_ctl_operation *op,
             return err;
         }
     }
-    FOR_EACH_DISK(disk, restore->saved) {
-        if (!counterpart(restore->dom, disk)) {
+    KMR_CTL_EACH_WRITABLE(disk, restore->saved) {
+        if (!counterpart(restore->domain, disk)) {
             printf("  %s is NOT restored: the VM has no such writable disk\n",
-                   target_of(disk));
+                   disk->target);
         }
     }
     if (restore->images->len == 0 && restore->disk) {
@@ -334,7 +308,7 @@ kmr_err kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
         g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free);
     restore->own = own_replica(&op->vm, restore);
     op->needs_node = op->vm.definition->storage == KMR_CTL_STORAGE_REPLICATED;
-    TRY(read_vm(&op->vm, &restore->dom));
+    TRY(read_vm(&op->vm, &restore->domain));
     TRY(kmr_ctl_restore_replicas_check_node(&op->vm));
     TRY(kmr_ctl_restore_replicas_judge(&op->vm, &restore->own, named));
     TRY(kmr_ctl_restore_verify(restore->store, restore->name));
@@ -504,7 +478,7 @@ kmr_err kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
 
 static bool replaces_nvram(const struct kmr_ctl_restore *restore)
 {
-    g_autofree char *nvram = kmr_ctl_replica_images_nvram(restore->dom);
+    const char *nvram = restore->domain->nvram;
 
     for (unsigned i = 0; i < restore->images->len; i++) {
         if (g_strcmp0(kmr_ctl_restore_image_path(restore->images->pdata[i]),
@@ -554,8 +528,7 @@ void kmr_ctl_restore_clear(void *state)
         g_ptr_array_unref(restore->images);
         g_string_free(restore->named, true);
     }
-    kmr_domxml_free(restore->dom);
-    kmr_domxml_free(restore->saved);
+
     g_free(restore->store);
     g_free(restore->name);
     g_free(restore->earlier);
@@ -565,29 +538,34 @@ void kmr_ctl_restore_clear(void *state)
 /* ---- The command ---- */
 
 /* A running guest's reserved NBD export is named NAME@INSTANCE (domxml.h). */
-static const char *source_of(const struct kmr_ctl_vm *vm, const xmlNode *disk)
+static const char *source_of(const struct kmr_ctl_vm *vm,
+                             const struct kmr_ctl_disk *disk)
 {
-    const char *name = text_at(disk, "source/@file|source/@dev|source/@name");
-    g_autofree char *untagged = g_strndup(name, strcspn(name, "@"));
+    const char *name =
+        kmr_ctl_xml_str(disk->element, "source/@file|source/@dev|source/@name");
 
-    return vm->definition->storage == KMR_CTL_STORAGE_RESERVED &&
-                   kmr_xml_find(disk, "source[@protocol='nbd']")
-               ? g_intern_string(untagged)
-               : name;
+    if (vm->definition->storage == KMR_CTL_STORAGE_RESERVED &&
+        disk->kind == KMR_CTL_DISK_NBD) {
+        return kmr_ctl_text("%.*s", (int)strcspn(name, "@"), name);
+    }
+    return name;
 }
 
-/* `now` and `then` are results of text_at() or source_of(). */
-static bool differs(struct kmr_ctl_operation *op, const xmlNode *disk,
-                    const char *what, const char *now, const char *then)
+
+static bool differs(struct kmr_ctl_operation *op,
+                    const struct kmr_ctl_disk *disk, const char *what,
+                    const char *now, const char *then)
 {
-    if (now != then) {
+    bool other = strcmp(now, then) != 0;
+
+    if (other) {
         kmr_ctl_operation_loses(
             op,
             "  %s may be ANOTHER DISK: it has the %s '%s', but '%s' in the "
             "backup",
-            target_of(disk), what, now, then);
+            disk->target, what, now, then);
     }
-    return now != then;
+    return other;
 }
 
 /*
@@ -607,20 +585,22 @@ static bool is_doubtful(struct kmr_ctl_operation *op,
     if (is_foreign(restore)) {
         kmr_ctl_operation_loses(op,
                                 "  the backup is of a VM with another UUID, %s",
-                                kmr_domxml_uuid(restore->saved));
+                                restore->saved->uuid);
         found = true;
     }
-    FOR_EACH_DISK(disk, restore->dom) {
-        const xmlNode *saved = counterpart(restore->saved, disk);
+    KMR_CTL_EACH_WRITABLE(disk, restore->domain) {
+        const struct kmr_ctl_disk *saved = counterpart(restore->saved, disk);
 
         if (saved && is_wanted(restore, disk)) {
             found |= differs(op, disk, "source", source_of(&op->vm, disk),
                              source_of(&op->vm, saved));
             found |=
-                differs(op, disk, "server", text_at(disk, "source/host/@name"),
-                        text_at(saved, "source/host/@name"));
-            found |= differs(op, disk, "serial", text_at(disk, "serial"),
-                             text_at(saved, "serial"));
+                differs(op, disk, "server",
+                        kmr_ctl_xml_str(disk->element, "source/host/@name"),
+                        kmr_ctl_xml_str(saved->element, "source/host/@name"));
+            found |= differs(op, disk, "serial",
+                             kmr_ctl_xml_str(disk->element, "serial"),
+                             kmr_ctl_xml_str(saved->element, "serial"));
         }
     }
     return found;

@@ -7,7 +7,7 @@
  * needs a definition. They block, print their progress, and follow error.h.
  */
 
-#include "hypervisor/domxml.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
 
@@ -19,9 +19,9 @@
 /* The caller zeroes this, and sets the backup's `store` and `name`. */
 struct kmr_ctl_restore {
     char *store, *name;
-    const char *disk;               /* the only target to restore, or NULL */
-    struct kmr_domxml *dom, *saved; /* the VM's XML, and the backup's */
-    GPtrArray *images;              /* of struct kmr_ctl_restore_image */
+    const char *disk; /* the only target to restore, or NULL */
+    struct kmr_ctl_domain *domain, *saved; /* the VM's, and the backup's */
+    GPtrArray *images;                     /* of struct kmr_ctl_restore_image */
     struct kmr_ctl_replica own; /* this node's replica, before it is replaced */
     bool partial;               /* A writable disk keeps its data. */
     /* The caller may set the first two; see undo_point.h. */

@@ -360,7 +360,7 @@ static kmr_err cancel(struct kmr_ctl_operation *op)
         return err;
     }
     if (op->vm.definition) {
-        kmr_ctl_restore_image_remove_unpacked(op->vm.definition->xml);
+        kmr_ctl_restore_image_remove_unpacked(op->vm.definition->domain);
     }
     /* The promotion may have stored a role, but not published it. */
     err = takes_over(site)

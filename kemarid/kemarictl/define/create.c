@@ -14,11 +14,11 @@
 #include "kemarictl/define/provision.h"
 #include "kemarictl/define/provision_node.h"
 #include "kemarictl/disk/chain.h"
-#include "kemarictl/disk/replica_images.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/size.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/records.h"
+#include "storage/image.h"
 
 #define SCAN_TIMEOUT_MS 2000u
 
@@ -36,35 +36,36 @@ static bool is_here(const struct kmr_ctl_operation *op,
     return !new->origin || strcmp(new->origin, op->vm.node) == 0;
 }
 
-/* kemarid creates the TPM state image. */
-static bool is_missing(const xmlNode *disk, char ret_path[PATH_MAX])
+static bool is_local(const struct kmr_ctl_disk *disk)
 {
-    return !kmr_domxml_tpm_is_image(disk) &&
-           kmr_ctl_replica_images_source_path(disk, ret_path) &&
-           access(ret_path, F_OK) != 0 && errno == ENOENT;
+    return disk->path && g_path_is_absolute(disk->path);
+}
+
+/* kemarid creates the TPM state image. */
+static bool is_missing(const struct kmr_ctl_disk *disk)
+{
+    return !disk->is_tpm && is_local(disk) && access(disk->path, F_OK) != 0 &&
+           errno == ENOENT;
 }
 
 /* ---- The devices ---- */
 
-static bool is_empty(const xmlNode *disk)
+static bool is_empty(const struct kmr_ctl_disk *disk)
 {
-    char path[PATH_MAX], why[KMR_IMAGE_WHY_MAX];
+    char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image image;
 
-    return is_missing(disk, path) ||
-           (kmr_ctl_replica_images_source_path(disk, path) &&
-            kmr_image_inspect(path, kmr_ctl_chain_format(disk), SCAN_TIMEOUT_MS,
-                              &image, why) == 0 &&
+    return is_missing(disk) ||
+           (is_local(disk) &&
+            kmr_image_inspect(disk->path, disk->format, SCAN_TIMEOUT_MS, &image,
+                              why) == 0 &&
             image.data == KMR_IMAGE_EMPTY && !image.has_backing);
 }
 
-static bool has_data(xmlDoc *doc)
+static bool has_data(const struct kmr_ctl_domain *domain)
 {
-    xmlNode *devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
-
-    for (xmlNode *n = xmlFirstElementChild(devices); n;
-         n = xmlNextElementSibling(n)) {
-        if (kmr_domxml_is_writable(n) && !is_empty(n)) {
+    KMR_CTL_EACH_WRITABLE(disk, domain) {
+        if (!is_empty(disk)) {
             return true;
         }
     }
@@ -74,13 +75,15 @@ static bool has_data(xmlDoc *doc)
 kmr_err kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
                                struct kmr_ctl_definition *new, bool installs)
 {
-    g_autoptr(xmlDoc) doc = kmr_xml_parse(new->xml, strlen(new->xml));
+    struct kmr_ctl_domain *domain = NULL;
+
+    TRY(kmr_ctl_domain_parse(new->xml, new->vm, &domain));
     bool allowed = installs ||
                    kmr_ctl_command_flag(op->args, "--allow-guest-changes") ||
-                   (is_here(op, new) && !has_data(doc));
+                   (is_here(op, new) && !has_data(domain));
     struct kmr_ctl_conversion conversion =
-        kmr_ctl_convert(doc, new->storage == KMR_CTL_STORAGE_REPLICATED,
-                        allowed);
+        kmr_ctl_convert(domain->root->doc,
+                        new->storage == KMR_CTL_STORAGE_REPLICATED, allowed);
     char *xml = kmr_ctl_convert_report(&conversion, allowed, op->args);
 
     kmr_ctl_convert_clear(&conversion);
@@ -117,23 +120,20 @@ static kmr_err list_missing(const struct kmr_ctl_operation *op,
                             char **ret_xml)
 {
     const char *size = kmr_ctl_command_value(op->args, "--size");
-    g_autoptr(xmlDoc) doc = kmr_xml_parse(new->xml, strlen(new->xml));
-    xmlNode *devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
-    char path[PATH_MAX], target[64];
+    struct kmr_ctl_domain *rest = kmr_ctl_domain_copy(new->domain);
 
-    for (xmlNode *n = xmlFirstElementChild(devices), *next; n; n = next) {
-        next = xmlNextElementSibling(n);
-        if (!kmr_domxml_is_writable(n) || !is_missing(n, path)) {
+    KMR_CTL_EACH_WRITABLE(disk, rest) {
+        if (!is_missing(disk)) {
             continue;
         }
-        if (!size || !new->origin || g_str_has_prefix(path, "/dev/")) {
-            return refuse_missing(op, new, path);
+        if (!size || !new->origin || g_str_has_prefix(disk->path, "/dev/")) {
+            return refuse_missing(op, new, disk->path);
         }
-        kmr_xml_prop(kmr_xml_child(n, "target"), "dev", target, sizeof(target));
-        kmr_ctl_provision_add_size(sizes, target, kmr_ctl_size_parse(size), 0);
-        kmr_xml_drop(n);
+        kmr_ctl_provision_add_size(sizes, disk->target,
+                                   kmr_ctl_size_parse(size), 0);
+        kmr_xml_drop(disk->element);
     }
-    *ret_xml = kmr_xml_dump(doc, "UTF-8");
+    *ret_xml = kmr_xml_dump(rest->root->doc, "UTF-8");
     return 0;
 }
 

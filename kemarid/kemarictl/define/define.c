@@ -57,10 +57,9 @@ static kmr_err choose_storage(const struct kmr_ctl_operation *op,
     if (old) {
         new->storage = old->storage;
     } else if (!disks) {
-        xmlDoc *doc = kmr_xml_parse(new->xml, strlen(new->xml));
+        const struct request *request = op->state;
 
-        new->storage = kmr_ctl_storage_mode_choose(doc);
-        xmlFreeDoc(doc);
+        new->storage = kmr_ctl_storage_mode_choose(request->input.domain);
     }
     if (disks && !kmr_ctl_definition_parse_storage(disks, &new->storage)) {
         return kmr_ctl_fail(-EINVAL,
@@ -287,54 +286,50 @@ static kmr_err check_old(struct kmr_ctl_operation *op)
     return 0;
 }
 
-/* Returns the file of the TPM state image to g_free(), or NULL. */
-static char *tpm_file_of(const struct kmr_ctl_definition *definition)
+/* Returns the file of the TPM state image, or NULL. */
+static const char *tpm_file_of(const struct kmr_ctl_domain *domain)
 {
-    xmlDoc *doc = kmr_xml_parse(definition->xml, strlen(definition->xml));
-    const xmlNode *disk = kmr_domxml_tpm_image(xmlDocGetRootElement(doc));
-    char *file = kmr_xml_text(kmr_xml_find(disk, "source/@file"));
+    const struct kmr_ctl_disk *image = domain->tpm_image;
 
-    xmlFreeDoc(doc);
-    return file;
+    return image && image->kind == KMR_CTL_DISK_FILE ? image->path : NULL;
 }
 
 /*
- * Pins `new`. If that chooses a TPM state image, an earlier VM of this name may
+ * Pins the new definition. If that chooses a TPM state image, an earlier VM of this name may
  * have left a state in it, and the boot would overwrite the guest's own TPM.
  */
-static kmr_err pin(struct kmr_ctl_definition *new,
+static kmr_err pin(const struct request *request,
                    const struct kmr_ctl_definition *old)
 {
-    g_autofree char *named = tpm_file_of(new), *pinned = NULL, *error = NULL;
-    g_autofree char *previous = old ? tpm_file_of(old) : NULL;
-    int err = kmr_ctl_definition_pin(new, old);
+    struct kmr_ctl_definition *new = request->new;
 
-    if (err || named || !(pinned = tpm_file_of(new)) ||
-        g_strcmp0(pinned, previous) == 0) {
-        return err;
+    TRY(kmr_ctl_definition_pin(new, old));
+    const char *pinned = tpm_file_of(new->domain);
+
+    if (!pinned || request->input.domain->tpm_image ||
+        (old && g_strcmp0(pinned, tpm_file_of(old->domain)) == 0)) {
+        return 0;
     }
-    err = CATCH(&error, kmr_ctl_definition_pin_check_tpm(new->xml));
+    int err = kmr_ctl_definition_pin_check_tpm(new->domain);
+
     return err ? kmr_ctl_fail(err,
                               "%s. If the image is this guest's current "
                               "one, add it as the disk " KMR_DOMXML_TPM_TARGET,
-                              error)
+                              kmr_ctl_last_error())
                : 0;
 }
 
 static kmr_err read_file(struct kmr_ctl_operation *op)
 {
     struct request *request = op->state;
-    int err = kmr_ctl_domain_input_read(request->path, request->starts,
-                                        &request->input);
-    const struct kmr_domxml *dom = request->input.dom;
 
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_domain_input_read(request->path, request->starts,
+                                  &request->input));
+    const struct kmr_ctl_domain *domain = request->input.domain;
+
     request->new = g_new0(struct kmr_ctl_definition, 1);
-    request->new->vm =
-        g_strdup(op->vm.name ? op->vm.name : kmr_domxml_name(dom));
-    request->new->xml = kmr_xml_dump(kmr_domxml_doc(dom), "UTF-8");
+    request->new->vm = g_strdup(op->vm.name ? op->vm.name : domain->vm);
+    request->new->xml = kmr_xml_dump(domain->root->doc, "UTF-8");
     op->vm.name = request->new->vm;
     return request->new->xml ? 0 : kmr_ctl_fail(-ENOMEM, "out of memory");
 }
@@ -380,7 +375,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         (err = kmr_ctl_definition_validate(new)) ||
         ((request->starts || request->input.installs) &&
          (err = kmr_ctl_create_convert(op, new, request->input.installs))) ||
-        (err = pin(new, vm->definition)) ||
+        (err = pin(request, vm->definition)) ||
         (vm->definition && (err = check_change(vm, new))) ||
         (err = kmr_ctl_definition_conflict_check_edit(vm->cluster.config, new,
                                                       vm->definition)) ||
@@ -457,7 +452,7 @@ static void clear(void *state)
     } else if (request->edited && request->path) {
         fprintf(stderr, "Your version is kept in %s\n", request->path);
     }
-    kmr_ctl_domain_input_clear(&request->input);
+
     kmr_ctl_definition_free(request->new);
     kmr_ctl_definition_free(request->edited);
     g_free(request->path);

@@ -3,12 +3,10 @@
 #include "kemarictl/define/definition_pin.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #include <glib.h>
 
-#include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
@@ -17,15 +15,11 @@
 #include "kemarictl/disk/tpm_image.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/settings.h"
 
 #define DEFAULT_MACHINE "pc" /* libvirt's choice on x86 */
 #define DISTRIBUTION_EMULATOR "/usr/bin/qemu-system-x86_64"
-
-static xmlNode *root_of(const struct kmr_domxml *dom)
-{
-    return dom ? xmlDocGetRootElement(kmr_domxml_doc(dom)) : NULL;
-}
 
 static void pin_uuid(xmlNode *root, const char *uuid)
 {
@@ -36,35 +30,25 @@ static void pin_uuid(xmlNode *root, const char *uuid)
     }
 }
 
-/* Returns the <interface> at `position`, which counts from 1, or NULL. */
-static xmlNode *nic_at(const xmlNode *root, unsigned position)
-{
-    g_autofree char *path = g_strdup_printf("devices/interface[%u]", position);
-
-    return kmr_xml_find(root, path);
-}
-
 /* A NIC inherits the address at its position, unless another NIC has it. */
 static void pin_macs(xmlNode *root, const xmlNode *previous, const char *xml)
 {
-    xmlNode *nic;
+    unsigned position = 0;
 
-    for (unsigned i = 1; (nic = nic_at(root, i)); i++) {
-        xmlNode *mac = kmr_xml_child(nic, "mac");
+    KMR_XML_EACH(nic, root, "devices/interface") {
+        const char *address =
+            kmr_ctl_xml_str(previous, "devices/interface[%u]/mac/@address",
+                            ++position);
         uint32_t bits = g_random_int();
-        char address[sizeof("52:54:00:00:00:00")];
 
-        if (kmr_xml_find(mac, "@address")) {
+        if (kmr_xml_find(nic, "mac/@address")) {
             continue;
         }
-        if (!kmr_xml_prop(kmr_xml_child(nic_at(previous, i), "mac"), "address",
-                          address, sizeof(address)) ||
-            strcasestr(xml, address)) {
-            snprintf(address, sizeof(address), "52:54:00:%02x:%02x:%02x",
-                     bits >> 16 & 0xff, bits >> 8 & 0xff, bits & 0xff);
+        if (!*address || strcasestr(xml, address)) {
+            address = kmr_ctl_text("52:54:00:%02x:%02x:%02x", bits >> 16 & 0xff,
+                                   bits >> 8 & 0xff, bits & 0xff);
         }
-        xmlSetProp(mac ? mac : xmlNewChild(nic, NULL, BAD_CAST "mac", NULL),
-                   BAD_CAST "address", BAD_CAST address);
+        kmr_xml_set(kmr_xml_ensure_child(nic, "mac"), "address", address);
     }
 }
 
@@ -74,13 +58,12 @@ struct machine {
 };
 
 /* `kemarictl check` reports a broken emulator and an unknown machine type. */
-static void on_probed(enum kmr_emulator_kind kind, const char *detail,
+static void on_probed(enum kmr_emulator_kind, const char *,
                       const struct kmr_emulator *caps, void *user)
 {
     struct machine *machine = user;
 
-    (void)kind;
-    (void)detail;
+
     if (caps && !(machine->versioned &&
                   kmr_emulator_has_machine(caps, machine->versioned))) {
         g_free(machine->versioned);
@@ -93,13 +76,14 @@ static void on_probed(enum kmr_emulator_kind kind, const char *detail,
  * Another node might select a firmware without Secure Boot, or one that cannot
  * read the VM's variables. libvirt finds the NVRAM template by the loader.
  */
-static void pin_firmware(const struct kmr_domxml *dom, const char *emulator)
+static void pin_firmware(const struct kmr_ctl_domain *domain,
+                         const char *emulator)
 {
-    xmlNode *root = root_of(dom), *loader;
+    xmlNode *root = domain->root, *loader;
     xmlNode *os = kmr_xml_find(root, "os[@firmware='efi'][not(loader/text())]");
     bool secure = false;
     g_autofree char *path =
-        os ? kmr_check_libvirt_loader(dom, emulator,
+        os ? kmr_check_libvirt_loader(domain->dom, emulator,
                                       kmr_ctl_program_libvirt_uri(), &secure)
            : NULL;
 
@@ -109,14 +93,13 @@ static void pin_firmware(const struct kmr_domxml *dom, const char *emulator)
     kmr_xml_drop_all(os, "@firmware | firmware");
     loader = kmr_xml_ensure_child(os, "loader");
     xmlNodeAddContent(loader, BAD_CAST path);
-    xmlSetProp(loader, BAD_CAST "readonly", BAD_CAST "yes");
-    xmlSetProp(loader, BAD_CAST "type", BAD_CAST "pflash");
+    kmr_xml_set(loader, "readonly", "yes");
+    kmr_xml_set(loader, "type", "pflash");
     if (secure) {
         xmlNode *features = kmr_xml_ensure_child(root, "features");
 
-        xmlSetProp(loader, BAD_CAST "secure", BAD_CAST "yes");
-        xmlSetProp(kmr_xml_ensure_child(features, "smm"), BAD_CAST "state",
-                   BAD_CAST "on");
+        kmr_xml_set(loader, "secure", "yes");
+        kmr_xml_set(kmr_xml_ensure_child(features, "smm"), "state", "on");
     }
 }
 
@@ -124,15 +107,15 @@ static void pin_firmware(const struct kmr_domxml *dom, const char *emulator)
  * An alias means what it does to the distribution's QEMU. With a newer machine
  * type, the VM would still need Kemari's QEMU after a release.
  */
-static void pin_machine(const struct kmr_domxml *dom)
+static void pin_machine(const struct kmr_ctl_domain *domain)
 {
-    xmlNode *type = kmr_xml_find(root_of(dom), "os/type");
-    const char *emulator, *own = kmr_domxml_emulator(dom);
+    xmlNode *type = kmr_xml_find(domain->root, "os/type");
+    const char *emulator = kmr_config_emulator(kmr_ctl_settings());
+    const char *own = domain->emulator;
     bool has_own = own && kmr_emulator_is_trusted(own);
     g_autofree char *alias = kmr_xml_text(kmr_xml_find(type, "@machine"));
     struct machine machine = { .alias = alias ? alias : DEFAULT_MACHINE };
 
-    emulator = kmr_config_emulator(kmr_ctl_settings());
     if (!emulator[0] && has_own) {
         emulator = own;
     }
@@ -145,64 +128,54 @@ static void pin_machine(const struct kmr_domxml *dom)
         kmr_emulator_probe(emulator, on_probed, &machine);
     }
     if (machine.versioned) {
-        xmlSetProp(type, BAD_CAST "machine", BAD_CAST machine.versioned);
+        kmr_xml_set(type, "machine", machine.versioned);
         g_free(machine.versioned);
     }
-    pin_firmware(dom, emulator);
+    pin_firmware(domain, emulator);
 }
 
 kmr_err kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
                                const struct kmr_ctl_definition *previous)
 {
-    struct kmr_domxml_error error = { 0 };
-    struct kmr_domxml *dom, *old = NULL;
-    char *xml = definition->xml;
-    int err =
-        kmr_domxml_read_text(xml, strlen(xml), definition->vm, &dom, &error);
+    const struct kmr_ctl_domain *old = previous ? previous->domain : NULL;
+    const xmlNode *old_root = old ? old->root : NULL;
+    bool replicated = definition->storage == KMR_CTL_STORAGE_REPLICATED;
+    struct kmr_ctl_domain *domain = NULL;
 
-    if (err) {
-        return kmr_ctl_fail(err, "%s", error.text);
-    }
-    if (previous) {
-        kmr_domxml_read_text(previous->xml, strlen(previous->xml), previous->vm,
-                             &old, NULL);
-    }
-    pin_uuid(root_of(dom), kmr_domxml_uuid(old ? old : dom));
-    pin_macs(root_of(dom), root_of(old), xml);
-    pin_machine(dom);
+    TRY(kmr_ctl_domain_parse(definition->xml, definition->vm, &domain));
+    pin_uuid(domain->root, old ? old->uuid : domain->uuid);
+    pin_macs(domain->root, old_root, definition->xml);
+    pin_machine(domain);
     /* The old image's place may not suit another storage mode. */
-    kmr_domxml_tpm_add_image(root_of(dom),
+    kmr_domxml_tpm_add_image(domain->root,
                              old && previous->storage == definition->storage
-                                 ? root_of(old)
+                                 ? old_root
                                  : NULL,
-                             definition->storage == KMR_CTL_STORAGE_REPLICATED);
-    xml = kmr_edit_serialize(kmr_domxml_doc(dom));
-    kmr_domxml_free(dom);
-    kmr_domxml_free(old);
-    if (!xml) {
-        return kmr_ctl_fail(-ENOMEM, "%s", strerror(ENOMEM));
-    }
+                             replicated);
+    kmr_ctl_domain_set_replicated(domain, replicated);
+    TRY(kmr_ctl_domain_refresh(domain));
+    kmr_ctl_domain_unref(definition->domain);
+    definition->domain = kmr_ctl_domain_ref(domain);
     g_free(definition->xml);
-    definition->xml = xml;
-    return 0;
+    definition->xml = kmr_edit_serialize(domain->root->doc);
+    return definition->xml ? 0 : kmr_ctl_fail(-ENOMEM, "out of memory");
 }
 
-kmr_err kmr_ctl_definition_pin_check_tpm(const char *xml)
+kmr_err kmr_ctl_definition_pin_check_tpm(const struct kmr_ctl_domain *domain)
 {
-    xmlDoc *doc = kmr_xml_parse(xml, strlen(xml));
-    const xmlNode *disk = kmr_domxml_tpm_image(xmlDocGetRootElement(doc));
-    g_autofree char *name = kmr_xml_text(
-        kmr_xml_find(disk, "source/@file | source/@dev | source/@name"));
+    const struct kmr_ctl_disk *image = domain->tpm_image;
     g_autoptr(GBytes) state = NULL;
-    int err = disk ? kmr_ctl_tpm_image_read(disk, &state) : 0;
 
-    xmlFreeDoc(doc);
-    if (state) {
-        return kmr_ctl_fail(
-            -EEXIST,
-            "%s has a TPM state, which would replace the guest's; "
-            "move that image aside",
-            name);
+    if (image) {
+        TRY(kmr_ctl_tpm_image_read(image, &state));
     }
-    return err;
+    if (!state) {
+        return 0;
+    }
+    return kmr_ctl_fail(-EEXIST,
+                        "%s has a TPM state, which would replace the guest's; "
+                        "move that image aside",
+                        image->path
+                            ? image->path
+                            : kmr_ctl_xml_str(image->element, "source/@name"));
 }

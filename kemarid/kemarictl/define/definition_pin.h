@@ -15,12 +15,12 @@
  * Adds a missing UUID, MAC address or TPM state image to `definition->xml`.
  * They are those of `previous`, which may be NULL. Replaces an alias such as
  * "q35" by the versioned machine type, and firmware='efi' by this node's
- * choice. Returns 0, or -errno and a message to g_free().
+ * choice. Sets `definition->domain` to the result.
  */
 kmr_err kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
                                const struct kmr_ctl_definition *previous);
 
-/* Refuses a new definition's `xml` if its TPM state image has a state. */
-kmr_err kmr_ctl_definition_pin_check_tpm(const char *xml);
+/* Refuses a new definition's domain if its TPM state image has a state. */
+kmr_err kmr_ctl_definition_pin_check_tpm(const struct kmr_ctl_domain *domain);
 
 #endif

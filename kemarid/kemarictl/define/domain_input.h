@@ -11,25 +11,22 @@
  * and tries it after the disk, which does not boot until it has a system.
  */
 
-#include "hypervisor/domxml.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/error.h"
 
 struct kmr_ctl_domain_input {
     const char *source; /* the file's name, for messages */
-    char *text;         /* the user's own, unless it was merged */
-    struct kmr_domxml *dom;
+    const char *text;   /* the user's own, unless it was merged */
+    struct kmr_ctl_domain *domain;
     bool installs; /* The guest has yet to be installed. */
 };
 
 /*
  * Reads `path` once, so it may be a pipe, or "-" for the standard input. With
- * `boots`, the first of those two domains is also understood by itself. Follows
- * error.h, and needs a zeroed `input`.
+ * `boots`, the first of those two domains is also understood by itself. `input`
+ * must be zeroed, and gets scratch values.
  */
 kmr_err kmr_ctl_domain_input_read(const char *path, bool boots,
                                   struct kmr_ctl_domain_input *input);
-
-/* Frees the members of `input`. */
-void kmr_ctl_domain_input_clear(struct kmr_ctl_domain_input *input);
 
 #endif

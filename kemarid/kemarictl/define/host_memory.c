@@ -17,18 +17,9 @@
 #define PLAUSIBLE_MIN_BYTES (16u << 20)
 #define PLAUSIBLE_SHRINK_FACTOR 8
 
-static const struct kmr_ctl_domain *domain_of(
-    const struct kmr_ctl_definition *definition)
-{
-    return definition ? kmr_ctl_domain_try(definition->xml) : NULL;
-}
-
-/* The balloon takes what exceeds <currentMemory>. Returns 0 if unknown. */
+/* The balloon takes what exceeds <currentMemory>.  */
 static uint64_t usable_bytes(const struct kmr_ctl_domain *domain)
 {
-    if (!domain) {
-        return 0;
-    }
     const xmlNode *current = kmr_xml_child(domain->root, "currentMemory");
     uint64_t bytes = current ? kmr_domxml_size_bytes(current) : 0;
 
@@ -38,8 +29,8 @@ static uint64_t usable_bytes(const struct kmr_ctl_domain *domain)
 kmr_err kmr_ctl_host_memory_check_typo(const struct kmr_ctl_definition *old,
                                        const struct kmr_ctl_definition *new)
 {
-    uint64_t before = usable_bytes(domain_of(old));
-    uint64_t after = usable_bytes(domain_of(new));
+    uint64_t before = old ? usable_bytes(old->domain) : 0;
+    uint64_t after = usable_bytes(new->domain);
 
     if ((before > 0 && after >= before) ||
         after >= MAX(PLAUSIBLE_MIN_BYTES, before / PLAUSIBLE_SHRINK_FACTOR)) {
@@ -54,12 +45,10 @@ kmr_err kmr_ctl_host_memory_check_typo(const struct kmr_ctl_definition *old,
 /* Huge pages have a pool of their own, without which QEMU does not start. */
 static uint32_t normal_mib(const struct kmr_ctl_definition *definition)
 {
-    const struct kmr_ctl_domain *domain = domain_of(definition);
-
-    if (!domain || kmr_domxml_has_huge_pages(domain->dom)) {
+    if (!definition || kmr_domxml_has_huge_pages(definition->domain->dom)) {
         return 0;
     }
-    return (uint32_t)MIN(domain->memory_bytes >> 20, INT32_MAX);
+    return (uint32_t)MIN(definition->domain->memory_bytes >> 20, INT32_MAX);
 }
 
 static long long demand_mib(const char *vm, uint32_t guest_mib)

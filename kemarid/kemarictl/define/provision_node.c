@@ -23,6 +23,7 @@
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/provision_lvm.h"
 #include "kemarictl/define/references.h"
+#include "kemarictl/disk/disk.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/json.h"
@@ -196,11 +197,10 @@ static struct kmr_ctl_chain *chain_of(const struct image *image, int fd)
 {
     struct kmr_ctl_chain *chain =
         kmr_ctl_chain_new(fd, image->path, image->format);
-    char base[PATH_MAX];
+    const struct kmr_ctl_disk *base = kmr_ctl_disk_read((xmlNode *)image->base);
 
-    if (kmr_ctl_replica_images_source_path(image->base, base)) {
-        chain->backing =
-            kmr_ctl_chain_new(-1, base, kmr_ctl_chain_format(image->base));
+    if (base->path && g_path_is_absolute(base->path)) {
+        chain->backing = kmr_ctl_chain_new(-1, base->path, base->format);
     }
     return chain;
 }

@@ -4,20 +4,17 @@
 
 /* Chooses the storage mode of a new VM, if the user has not given one. */
 
-#include <limits.h>
-
-#include <libxml/tree.h>
-
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/vm/definition.h"
 
 /*
  * Returns replicated, unless all writable disks of the domain are known to be
  * on a network or a cluster storage. The call blocks.
  */
-enum kmr_ctl_storage kmr_ctl_storage_mode_choose(xmlDoc *domain);
+enum kmr_ctl_storage kmr_ctl_storage_mode_choose(
+    const struct kmr_ctl_domain *domain);
 
-/* Gets the local path of a <disk> or <backingStore>, even of a volume. */
-bool kmr_ctl_storage_mode_find_path(const xmlNode *disk,
-                                    char ret_path[PATH_MAX]);
+/* Returns the absolute path of a local image, even of a volume, or NULL. */
+const char *kmr_ctl_storage_mode_find_path(const struct kmr_ctl_disk *disk);
 
 #endif

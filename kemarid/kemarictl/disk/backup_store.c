@@ -173,18 +173,12 @@ static kmr_err check_all_formats(const char *store, GStrv names)
 }
 
 kmr_err kmr_ctl_backup_store_domain(const char *path,
-                                    struct kmr_domxml **ret_dom)
+                                    struct kmr_ctl_domain **ret_domain)
 {
-    g_autofree char *xml = NULL;
-    struct kmr_domxml_error error;
-
     TRY(kmr_ctl_backup_sums_check_format(path));
-    xml = kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_DOMAIN);
-    if (xml &&
-        kmr_domxml_read_text(xml, strlen(xml), path, ret_dom, &error) != 0) {
-        return kmr_ctl_fail(-EBADMSG, "%s", error.text);
-    }
-    return xml ? 0 : -EBADMSG;
+    g_autofree char *xml = kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_DOMAIN);
+
+    return xml ? kmr_ctl_domain_parse(xml, path, ret_domain) : -EBADMSG;
 }
 
 bool kmr_ctl_backup_store_is_full(const char *name)
@@ -202,22 +196,17 @@ enum kmr_ctl_backup_kind kmr_ctl_backup_store_kind(const char *name)
     return KMR_CTL_BACKUP_INCREMENT;
 }
 
-bool kmr_ctl_backup_store_is_foreign(const char *store,
-                                     const struct kmr_domxml *dom)
+bool kmr_ctl_backup_store_is_foreign(const char *store, const char *uuid)
 {
-    g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
-    g_autofree char *path = NULL;
-    struct kmr_domxml *saved = NULL;
-    bool foreign;
+    g_autofree char *newest = kmr_ctl_backup_store_newest(store);
+    struct kmr_ctl_domain *saved = NULL;
 
-    if (!names[0]) {
-        return false;
+    if (newest) {
+        QUIETLY(
+            kmr_ctl_backup_store_domain(kmr_ctl_text("%s/%s", store, newest),
+                                        &saved));
     }
-    path = g_build_filename(store, names[g_strv_length(names) - 1], NULL);
-    foreign = QUIETLY(kmr_ctl_backup_store_domain(path, &saved)) == 0 &&
-              strcmp(kmr_domxml_uuid(saved), kmr_domxml_uuid(dom)) != 0;
-    kmr_domxml_free(saved);
-    return foreign;
+    return saved && strcmp(saved->uuid, uuid) != 0;
 }
 
 /* ---- Chains ---- */

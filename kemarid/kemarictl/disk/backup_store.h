@@ -27,8 +27,8 @@
 
 #include <glib.h>
 
-#include "hypervisor/domxml.h"
 #include "kemarictl/disk/chain.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/error.h"
 
 /* These are the files of a backup. */
@@ -62,9 +62,9 @@ kmr_err kmr_ctl_backup_store_chain(const char *path, const char *target,
                                    struct kmr_ctl_chain **ret_chain,
                                    uint64_t *ret_bytes);
 
-/* Reads the domain XML of the backup `path`, for kmr_domxml_free(). */
+/* Reads the domain of the backup `path`. */
 kmr_err kmr_ctl_backup_store_domain(const char *path,
-                                    struct kmr_domxml **ret_dom);
+                                    struct kmr_ctl_domain **ret_domain);
 
 /*
  * These list the complete backups, oldest first, for g_strfreev(). Only the
@@ -94,9 +94,8 @@ bool kmr_ctl_backup_store_is_full(const char *name);
 
 enum kmr_ctl_backup_kind kmr_ctl_backup_store_kind(const char *name);
 
-/* Returns true if the newest backup is of a VM with another UUID than `dom`. */
-bool kmr_ctl_backup_store_is_foreign(const char *store,
-                                     const struct kmr_domxml *dom);
+/* Returns true if the newest backup is of a VM with another UUID. */
+bool kmr_ctl_backup_store_is_foreign(const char *store, const char *uuid);
 
 /* Checks each file that the backup `name` needs, and prints the progress. */
 kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name);

@@ -4,14 +4,16 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <string.h>
 #include <sys/stat.h>
 
 #include "common/safepath.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/rbd_source.h"
-#include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/scratch.h"
+#include "storage/image.h"
 
 struct kmr_ctl_chain *kmr_ctl_chain_new(int fd, const char *name,
                                         const char *format)
@@ -34,34 +36,24 @@ void kmr_ctl_chain_cleanup(struct kmr_ctl_chain **variable)
     }
 }
 
-char *kmr_ctl_chain_location(const xmlNode *layer)
+const char *kmr_ctl_chain_location(const struct kmr_ctl_disk *layer)
 {
-    const xmlNode *source = kmr_xml_child(layer, "source");
-    const xmlNode *server = kmr_xml_child(source, "host");
-    char name[PATH_MAX], host[256], port[8];
+    const xmlNode *source = kmr_xml_child(layer->element, "source");
+    const char *host = kmr_ctl_xml_str(source, "host[1]/@name");
+    const char *port = kmr_ctl_xml_str(source, "host[1]/@port");
+    const char *export = kmr_ctl_xml_str(source, "@name");
 
-    if (kmr_ctl_replica_images_source_path(layer, name)) {
-        return g_strdup(name);
+    if (layer->path && g_path_is_absolute(layer->path)) {
+        return layer->path;
     }
-    if (!kmr_xml_prop_is(source, "protocol", "nbd") ||
-        !kmr_xml_prop(server, "name", host, sizeof(host))) {
+    if (layer->kind != KMR_CTL_DISK_NBD || !*host) {
         return NULL;
     }
-    name[0] = '/';
-    kmr_xml_prop(source, "name", name + 1, sizeof(name) - 1);
-    return g_uri_join(G_URI_FLAGS_NONE, "nbd", NULL, host,
-                      kmr_xml_prop(server, "port", port, sizeof(port))
-                          ? (int)g_ascii_strtoll(port, NULL, 10)
-                          : -1,
-                      name, NULL, NULL);
-}
-
-const char *kmr_ctl_chain_format(const xmlNode *layer)
-{
-    g_autofree char *format =
-        kmr_xml_text(kmr_xml_find(layer, "(driver|format)/@type"));
-
-    return format ? g_intern_string(format) : "raw";
+    return kmr_ctl_keep(g_uri_join(G_URI_FLAGS_NONE, "nbd", NULL, host,
+                                   *port ? (int)g_ascii_strtoll(port, NULL, 10)
+                                         : -1,
+                                   kmr_ctl_text("/%s", export), NULL, NULL),
+                        g_free);
 }
 
 static kmr_err open_local(struct kmr_ctl_chain *image)
@@ -82,34 +74,28 @@ static kmr_err open_local(struct kmr_ctl_chain *image)
     return 0;
 }
 
-kmr_err kmr_ctl_chain_open_top(const xmlNode *layer,
+kmr_err kmr_ctl_chain_open_top(const struct kmr_ctl_disk *layer,
                                struct kmr_ctl_chain **ret_chain)
 {
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image =
-        kmr_ctl_chain_new(-1, NULL, kmr_ctl_chain_format(layer));
-    int err = 0;
+        kmr_ctl_chain_new(-1, kmr_ctl_chain_location(layer), layer->format);
 
-    if (kmr_xml_find(layer, "self::disk/source[@protocol='rbd']") &&
-        strcmp(image->format, "raw") == 0) {
+    if (layer->kind == KMR_CTL_DISK_RBD && kmr_xml_is(layer->element, "disk") &&
+        strcmp(layer->format, "raw") == 0) {
         image->kind = KMR_CTL_CHAIN_RBD;
-        err = kmr_ctl_rbd_source(layer, &image->name, &image->fd);
-    } else if (!(image->name = kmr_ctl_chain_location(layer))) {
-        g_autofree char *target = kmr_xml_text(
-            kmr_xml_find(layer, "ancestor-or-self::disk/target/@dev"));
-
-        err = kmr_ctl_fail(-ENOTSUP,
-                           "an image of disk %s is not a file, a block "
-                           "device or an NBD export",
-                           target);
-    } else if (image->name[0] == '/') {
-        err = open_local(image);
-    } else {
+        TRY(kmr_ctl_rbd_source(layer->element, &image->name, &image->fd));
+    } else if (!image->name) {
+        return kmr_ctl_fail(-ENOTSUP,
+                            "an image of disk %s is not a file, a block "
+                            "device or an NBD export",
+                            layer->target);
+    } else if (layer->kind == KMR_CTL_DISK_NBD) {
         image->kind = KMR_CTL_CHAIN_NBD;
+    } else {
+        TRY(open_local(image));
     }
-    if (!err) {
-        *ret_chain = g_steal_pointer(&image);
-    }
-    return err;
+    *ret_chain = g_steal_pointer(&image);
+    return 0;
 }
 
 /* This is no defense, but the image's data would be incomplete. */
@@ -117,12 +103,13 @@ static kmr_err check_header(const struct kmr_ctl_chain *image)
 {
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image found;
-    int err;
 
     if (image->name[0] != '/' || strcmp(image->format, "qcow2") != 0) {
         return 0;
     }
-    if ((err = kmr_image_inspect(image->name, "qcow2", 0, &found, why))) {
+    int err = kmr_image_inspect(image->name, "qcow2", 0, &found, why);
+
+    if (err) {
         return kmr_ctl_fail(err, "%s", why);
     }
     if (found.has_backing && !image->backing) {
@@ -135,18 +122,15 @@ static kmr_err check_header(const struct kmr_ctl_chain *image)
     return 0;
 }
 
-kmr_err kmr_ctl_chain_open(const xmlNode *layer,
+kmr_err kmr_ctl_chain_open(const struct kmr_ctl_disk *layer,
                            struct kmr_ctl_chain **ret_chain)
 {
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = NULL;
-    int err;
 
-    if (kmr_xml_child(layer, "source") &&
-        ((err = kmr_ctl_chain_open_top(layer, &chain)) ||
-         (err = kmr_ctl_chain_open(kmr_xml_child(layer, "backingStore"),
-                                   &chain->backing)) ||
-         (err = check_header(chain)))) {
-        return err;
+    if (layer && kmr_xml_child(layer->element, "source")) {
+        TRY(kmr_ctl_chain_open_top(layer, &chain));
+        TRY(kmr_ctl_chain_open(layer->backing, &chain->backing));
+        TRY(check_header(chain));
     }
     *ret_chain = g_steal_pointer(&chain);
     return 0;

@@ -6,15 +6,14 @@
  * A chain is an image with its backing images, as image_tool.h takes it. It
  * comes from a domain XML or from a backup store, never from an image's header.
  *
- * A `layer` is a <disk> or a <backingStore>. The functions block, and return 0,
- * or else -errno and a message to g_free().
+ * A `layer` is a disk or a backing image. The functions block.
  */
 
 #include <stdbool.h>
 
 #include <glib.h>
-#include <libxml/tree.h>
 
+#include "kemarictl/disk/disk.h"
 #include "kemarictl/util/error.h"
 
 enum kmr_ctl_chain_kind {
@@ -41,21 +40,18 @@ struct kmr_ctl_chain *kmr_ctl_chain_new(int fd, const char *name,
 void kmr_ctl_chain_cleanup(struct kmr_ctl_chain **variable);
 #define KMR_CTL_CHAIN_AUTO __attribute__((cleanup(kmr_ctl_chain_cleanup)))
 
-/* Returns the path or NBD URI of `layer` to g_free(), or NULL. */
-char *kmr_ctl_chain_location(const xmlNode *layer);
-
-/* Returns the format of `layer`, as a static text. */
-const char *kmr_ctl_chain_format(const xmlNode *layer);
+/* Returns the absolute path or the NBD URI of `layer`, or NULL. */
+const char *kmr_ctl_chain_location(const struct kmr_ctl_disk *layer);
 
 /* Opens only the image of `layer`, whatever its content is. */
-kmr_err kmr_ctl_chain_open_top(const xmlNode *layer,
+kmr_err kmr_ctl_chain_open_top(const struct kmr_ctl_disk *layer,
                                struct kmr_ctl_chain **ret_chain);
 
 /*
- * Opens `layer` and those below it, or gets NULL if it has no source. As at a
+ * Opens `layer` and those below it, or gets NULL without a source. As at a
  * boot, a local image is refused if it needs a file that the XML lacks.
  */
-kmr_err kmr_ctl_chain_open(const xmlNode *layer,
+kmr_err kmr_ctl_chain_open(const struct kmr_ctl_disk *layer,
                            struct kmr_ctl_chain **ret_chain);
 
 #endif

@@ -8,8 +8,8 @@
 
 /*
  * Gets a name with which QEMU's tools open the RBD <disk>, and a descriptor of
- * its key if it has one. Its libvirt secret must not be private. Returns 0, or
- * -errno and a message. Free both texts with g_free().
+ * its key if it has one. Its libvirt secret must not be private. Free the
+ * name with g_free().
  */
 kmr_err kmr_ctl_rbd_source(const xmlNode *disk, char **ret_name, int *ret_key);
 

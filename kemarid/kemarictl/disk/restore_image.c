@@ -13,7 +13,6 @@
 #include <glib.h>
 
 #include "common/safepath.h"
-#include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/disk_copy.h"
 #include "kemarictl/disk/image_tool.h"
@@ -21,6 +20,7 @@
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/free_space.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/scratch.h"
 #include "storage/image.h"
 
 #define UNPACKED_SUFFIX ".kemari-restore"
@@ -55,14 +55,14 @@ static bool is_remote(const struct kmr_ctl_restore_image *image)
            image->result->kind == KMR_CTL_CHAIN_RBD;
 }
 
-/* Returns how messages name a disk, to g_free(), or NULL. */
-static char *location_of(const xmlNode *disk)
+/* Returns how messages name a disk, or NULL. */
+static const char *location_of(const struct kmr_ctl_disk *disk)
 {
-    g_autofree char *image =
-        kmr_xml_text(kmr_xml_find(disk, "source[@protocol='rbd']/@name"));
-
-    return image ? g_strconcat("rbd:", image, NULL)
-                 : kmr_ctl_chain_location(disk);
+    if (disk->kind == KMR_CTL_DISK_RBD) {
+        return kmr_ctl_text("rbd:%s",
+                            kmr_ctl_xml_str(disk->element, "source/@name"));
+    }
+    return kmr_ctl_chain_location(disk);
 }
 
 /* Returns a view of the present image's bytes, which may be damaged. */
@@ -77,21 +77,17 @@ static struct kmr_ctl_chain raw_view(const struct kmr_ctl_restore_image *image)
 
 /* Opens the present image, and reads its size. A file may be lost. */
 static kmr_err open_present(struct kmr_ctl_restore_image *image,
-                            const xmlNode *disk, bool replicated)
+                            const struct kmr_ctl_disk *disk, bool replicated)
 {
-    const char *format = kmr_ctl_chain_format(disk);
-    g_autofree char *error = NULL;
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image present;
-    int err = CATCH(&error, kmr_ctl_chain_open_top(disk, &image->result));
+    int err = kmr_ctl_chain_open_top(disk, &image->result);
 
-    if (err == -ENOENT && kmr_xml_find(disk, "source[@file]")) {
-        image->result = kmr_ctl_chain_new(-1, image->path, format);
+    if (err == -ENOENT && disk->kind == KMR_CTL_DISK_FILE) {
+        image->result = kmr_ctl_chain_new(-1, image->path, disk->format);
         return 0;
     }
-    if (err) {
-        return kmr_ctl_fail(err, "%s", error);
-    }
+    TRY(err);
     image->in_place = !replicated || is_device(image);
     if (is_remote(image)) {
         image->usable = true;
@@ -100,10 +96,9 @@ static kmr_err open_present(struct kmr_ctl_restore_image *image,
     g_free(image->path);
     image->path = g_file_read_link(KMR_CTL_FD_PATH(image->result->fd), NULL);
     /* A disk that has grown keeps its size, which the other replicas have. */
-    if (kmr_image_inspect(image->path, format, 0, &present, why) == 0) {
-        image->usable =
-            present.virtual_bytes >= image->bytes &&
-            (!present.has_backing || kmr_xml_find(disk, "backingStore/source"));
+    if (kmr_image_inspect(image->path, disk->format, 0, &present, why) == 0) {
+        image->usable = present.virtual_bytes >= image->bytes &&
+                        (!present.has_backing || disk->backing);
         image->bytes = MAX(image->bytes, present.virtual_bytes);
     }
     return 0;
@@ -114,43 +109,31 @@ static kmr_err check_device(const struct kmr_ctl_restore_image *image)
     const struct kmr_ctl_chain device = raw_view(image);
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image room = { 0 };
-    int err;
 
     /* The running QEMU has locked a local device against the tools. */
     if (is_remote(image)) {
-        err = kmr_ctl_disk_copy_size(KMR_CTL_COPY_END(&device),
-                                     &room.virtual_bytes);
-    } else if ((err = kmr_image_inspect(image->path, "raw", 0, &room, why))) {
-        err = kmr_ctl_fail(err, "%s", why);
+        TRY(kmr_ctl_disk_copy_size(KMR_CTL_COPY_END(&device),
+                                   &room.virtual_bytes));
+    } else {
+        int err = kmr_image_inspect(image->path, "raw", 0, &room, why);
+
+        if (err) {
+            return kmr_ctl_fail(err, "%s", why);
+        }
     }
-    if (!err && room.virtual_bytes < image->bytes) {
+    if (room.virtual_bytes < image->bytes) {
         return kmr_ctl_fail(-ENOSPC,
                             "disk %s needs %" PRIu64
                             " bytes, but %s has only %" PRIu64 "; enlarge it",
                             image->target, image->bytes, image->path,
                             room.virtual_bytes);
     }
-    return err;
+    return 0;
 }
 
-static kmr_err open_base(struct kmr_ctl_restore_image *image,
-                         const xmlNode *disk)
-{
-    g_autofree char *error = NULL;
-    int err =
-        CATCH(&error, kmr_ctl_chain_open(kmr_xml_child(disk, "backingStore"),
-                                         &image->result->backing));
-
-    return err ? kmr_ctl_fail(
-                     err,
-                     "%s; put this base image back, or undefine the VM and "
-                     "use `kemarictl recover`, which needs none",
-                     error)
-               : 0;
-}
-
-static kmr_err inspect(struct kmr_ctl_restore_image *image, const xmlNode *disk,
-                       bool replicated, const char *backup)
+static kmr_err inspect(struct kmr_ctl_restore_image *image,
+                       const struct kmr_ctl_disk *disk, bool replicated,
+                       const char *backup)
 {
     if (!image->path) {
         return kmr_ctl_fail(
@@ -162,23 +145,31 @@ static kmr_err inspect(struct kmr_ctl_restore_image *image, const xmlNode *disk,
     TRY(kmr_ctl_backup_store_chain(backup, image->target, &image->source,
                                    &image->bytes));
     TRY(open_present(image, disk, replicated));
-    TRY(open_base(image, disk));
+    int err = kmr_ctl_chain_open(disk->backing, &image->result->backing);
+
+    if (err) {
+        return kmr_ctl_fail(
+            err,
+            "%s; put this base image back, or undefine the VM and "
+            "use `kemarictl recover`, which needs none",
+            kmr_ctl_last_error());
+    }
     return is_device(image) ? check_device(image) : 0;
 }
 
-kmr_err kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
-                                   const char *backup,
+kmr_err kmr_ctl_restore_image_disk(const struct kmr_ctl_disk *disk,
+                                   bool replicated, const char *backup,
                                    struct kmr_ctl_restore_image **ret_image)
 {
     struct kmr_ctl_restore_image *image =
         g_new0(struct kmr_ctl_restore_image, 1);
-    int err;
 
-    image->path = location_of(disk);
-    kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", image->target,
-                 sizeof(image->target));
-    image->file = g_strconcat(image->target, KMR_CTL_BACKUP_IMAGE_SUFFIX, NULL);
-    if ((err = inspect(image, disk, replicated, backup))) {
+    image->path = g_strdup(location_of(disk));
+    g_strlcpy(image->target, disk->target, sizeof(image->target));
+    image->file = g_strconcat(disk->target, KMR_CTL_BACKUP_IMAGE_SUFFIX, NULL);
+    int err = inspect(image, disk, replicated, backup);
+
+    if (err) {
         kmr_ctl_restore_image_free(image);
         return err;
     }
@@ -222,20 +213,20 @@ bool kmr_ctl_restore_image_is_usable(const struct kmr_ctl_restore_image *image)
 kmr_err kmr_ctl_restore_image_check(const struct kmr_ctl_restore_image *image)
 {
     uint64_t bytes;
-    int err;
 
     if (image->variables) {
         return 0;
     }
-    if ((err = kmr_ctl_image_tool_check(image->result)) ||
-        (err =
-             kmr_ctl_disk_copy_size(KMR_CTL_COPY_END(image->result), &bytes))) {
-        return kmr_ctl_error_prefix(err, "%s: ", image->path);
+    TRY(kmr_ctl_error_prefix(kmr_ctl_image_tool_check(image->result),
+                             "%s: ", image->path));
+    TRY(kmr_ctl_error_prefix(
+        kmr_ctl_disk_copy_size(KMR_CTL_COPY_END(image->result), &bytes),
+        "%s: ", image->path));
+    if (bytes < image->bytes) {
+        return kmr_ctl_fail(-ENOSPC, "%s is smaller than its backup",
+                            image->path);
     }
-    return bytes >= image->bytes
-               ? 0
-               : kmr_ctl_fail(-ENOSPC, "%s is smaller than its backup",
-                              image->path);
+    return 0;
 }
 
 /* An overlay on the backup ends up with exactly the blocks that differ. */
@@ -243,8 +234,8 @@ kmr_err kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
                                       const char *path, const char *parent,
                                       uint64_t *bytes)
 {
-    g_autofree char *label =
-        g_strconcat("comparing ", image->target, " for the undo point", NULL);
+    const char *label =
+        kmr_ctl_text("comparing %s for the undo point", image->target);
     g_autofree char *name = g_build_filename(path, image->file, NULL);
     g_autofree char *link = g_build_filename("..", parent, image->file, NULL);
     KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, image->file);
@@ -304,20 +295,17 @@ static kmr_err write_differences(const struct kmr_ctl_restore_image *image)
 
 static kmr_err write_disk(const struct kmr_ctl_restore_image *image)
 {
-    g_autofree char *label = g_strconcat("unpacking ", image->target, NULL);
-    g_autofree char *error = NULL;
+    const char *label = kmr_ctl_text("unpacking %s", image->target);
     int err = 0;
 
     if (!is_device(image) || strcmp(image->result->format, "raw") != 0) {
-        err = CATCH(&error,
-                    kmr_ctl_image_tool_create(image->result, image->bytes));
+        err = kmr_ctl_image_tool_create(image->result, image->bytes);
     }
-    err = err ? err
-              : CATCH(&error, kmr_ctl_disk_copy(KMR_CTL_COPY_END(image->source),
-                                                image->result, label));
-    return err ? kmr_ctl_fail(err, "cannot unpack the new %s: %s", image->path,
-                              error)
-               : 0;
+    if (!err) {
+        err = kmr_ctl_disk_copy(KMR_CTL_COPY_END(image->source), image->result,
+                                label);
+    }
+    return kmr_ctl_error_prefix(err, "cannot unpack the new %s: ", image->path);
 }
 
 /*
@@ -327,10 +315,10 @@ static kmr_err check_space(const struct kmr_ctl_restore_image *image)
 {
     uint64_t needed;
     struct stat old;
-    int err = kmr_ctl_image_tool_measure(image->source, &needed);
 
-    if (err || fstat(image->result->fd, &old) != 0) {
-        return err;
+    TRY(kmr_ctl_image_tool_measure(image->source, &needed));
+    if (fstat(image->result->fd, &old) != 0) {
+        return 0;
     }
     needed -= MIN(needed, (uint64_t)old.st_blocks * S_BLKSIZE);
     return kmr_ctl_free_space_check(KMR_CTL_FD_PATH(image->result->fd),
@@ -389,45 +377,44 @@ kmr_err kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image)
     return fill_file(image);
 }
 
-static kmr_err save_disk(const struct kmr_ctl_restore_image *image,
-                         const char *store, const char *suffix)
+/* Copies the present image's bytes to the new file `fd`, which it closes. */
+static kmr_err save_disk(const struct kmr_ctl_restore_image *image, int fd,
+                         const char *path)
 {
-    g_autofree char *label = g_strconcat("saving ", image->path, NULL);
-    g_autofree char *partial =
-        g_strconcat(image->target, UNPACKED_SUFFIX, NULL);
-    g_autofree char *kept = g_strdup_printf("%s.%s%s", image->target,
-                                            image->result->format, suffix);
-    g_autofree char *path = g_build_filename(store, kept, NULL);
     const struct kmr_ctl_chain disk = raw_view(image);
-    int fd = kmr_ctl_root_dir_create(store, partial), err;
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *file =
         kmr_ctl_chain_new(fd, path, "raw");
     uint64_t bytes;
 
-    if ((err = MIN(fd, 0)) ||
-        (err = kmr_ctl_disk_copy_size(KMR_CTL_COPY_END(&disk), &bytes)) ||
-        (err = kmr_ctl_image_tool_create(file, bytes)) ||
-        (err = kmr_ctl_disk_copy(KMR_CTL_COPY_END(&disk), file, label)) ||
-        (err = kmr_ctl_root_dir_rename(store, partial, kept))) {
-        kmr_ctl_root_dir_remove(store, partial);
-        return err;
-    }
-    printf("the old data is kept in %s\n", path);
-    return 0;
+    TRY(MIN(fd, 0));
+    TRY(kmr_ctl_disk_copy_size(KMR_CTL_COPY_END(&disk), &bytes));
+    TRY(kmr_ctl_image_tool_create(file, bytes));
+    return kmr_ctl_disk_copy(KMR_CTL_COPY_END(&disk), file,
+                             kmr_ctl_text("saving %s", image->path));
 }
 
 kmr_err kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
                                    const char *store, const char *suffix)
 {
-    int err;
+    const char *partial = kmr_ctl_text("%s" UNPACKED_SUFFIX, image->target);
+    const char *kept =
+        kmr_ctl_text("%s.%s%s", image->target, image->result->format, suffix);
+    const char *path = kmr_ctl_text("%s/%s", store, kept);
 
     g_strlcpy(image->suffix, suffix, sizeof(image->suffix));
     if (!image->in_place || image->rolls_back) {
         return 0;
     }
+    int err = save_disk(image, kmr_ctl_root_dir_create(store, partial), path);
+
+    if (err) {
+        kmr_ctl_root_dir_remove(store, partial);
+        return err;
+    }
+    TRY(kmr_ctl_root_dir_rename(store, partial, kept));
+    printf("the old data is kept in %s\n", path);
     /* The saved copy may have taken the room that the new data needs. */
-    err = save_disk(image, store, suffix);
-    return err || is_device(image) ? err : check_space(image);
+    return is_device(image) ? 0 : check_space(image);
 }
 
 /*
@@ -450,7 +437,7 @@ static kmr_err link_old_file(const struct kmr_ctl_restore_image *image)
 
 kmr_err kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image)
 {
-    int dir = image->directory, err;
+    int dir = image->directory;
 
     printf("replacing %s\n", image->path);
     if (image->rolls_back && !image->variables) {
@@ -459,8 +446,8 @@ kmr_err kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image)
     if (image->in_place) {
         return write_disk(image);
     }
-    if (!image->rolls_back && (err = link_old_file(image))) {
-        return err;
+    if (!image->rolls_back) {
+        TRY(link_old_file(image));
     }
     if (renameat(dir, image->unpacked, dir, image->name) != 0 ||
         fsync(dir) != 0) {
@@ -506,20 +493,14 @@ static void remove_unpacked(const char *path)
     kmr_ctl_fd_close(&directory);
 }
 
-void kmr_ctl_restore_image_remove_unpacked(const char *xml)
+void kmr_ctl_restore_image_remove_unpacked(const struct kmr_ctl_domain *domain)
 {
-    xmlDoc *doc = kmr_xml_parse(xml, strlen(xml));
-    xmlNode *node;
-
-    while ((node = kmr_xml_find(xmlDocGetRootElement(doc),
-                                "os/nvram | devices/disk[source/@file]"))) {
-        const xmlNode *file = kmr_xml_find(node, "source/@file");
-        g_autofree char *path = kmr_xml_text(file ? file : node);
-
-        if (path && g_path_is_absolute(path)) {
-            remove_unpacked(path);
-        }
-        kmr_xml_drop(node);
+    if (domain->nvram) {
+        remove_unpacked(domain->nvram);
     }
-    xmlFreeDoc(doc);
+    KMR_CTL_EACH_DISK(disk, domain) {
+        if (disk->kind == KMR_CTL_DISK_FILE && g_path_is_absolute(disk->path)) {
+            remove_unpacked(disk->path);
+        }
+    }
 }

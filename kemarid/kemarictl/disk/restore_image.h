@@ -20,18 +20,17 @@
 
 #include <stdint.h>
 
-#include <libxml/tree.h>
-
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/error.h"
 
 struct kmr_ctl_restore_image;
 
 /*
- * Checks that the backup in the directory `backup` can replace the <disk>
- * element `disk`. This changes nothing.
+ * Checks that the backup in the directory `backup` can replace `disk`. This
+ * changes nothing.
  */
-kmr_err kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
-                                   const char *backup,
+kmr_err kmr_ctl_restore_image_disk(const struct kmr_ctl_disk *disk,
+                                   bool replicated, const char *backup,
                                    struct kmr_ctl_restore_image **ret_image);
 
 /* Returns the plan to replace the UEFI variables in `path` with `source`. */
@@ -84,7 +83,7 @@ kmr_err kmr_ctl_restore_image_replace(
 /* Frees an image, and removes its unpacked file if that was not used. */
 void kmr_ctl_restore_image_free(void *image);
 
-/* Removes the files that a killed restore of the domain `xml` has unpacked. */
-void kmr_ctl_restore_image_remove_unpacked(const char *xml);
+/* Removes the files that a killed restore of `domain` has unpacked. */
+void kmr_ctl_restore_image_remove_unpacked(const struct kmr_ctl_domain *domain);
 
 #endif

@@ -11,7 +11,6 @@
 
 #include "common/safepath.h"
 #include "hypervisor/domxml_tpm.h"
-#include "hypervisor/xmltree.h"
 #include "kemarictl/disk/disk_copy.h"
 #include "kemarictl/disk/swtpm.h"
 #include "kemarictl/util/error.h"
@@ -69,27 +68,28 @@ static bool is_zero(const char *data, size_t len)
     return data[0] == 0 && memcmp(data, data + 1, len - 1) == 0;
 }
 
-/* Returns the path to g_free(), or NULL if the image is not a file. */
-static char *file_of(const xmlNode *disk)
+/* Returns the path, or NULL if the image is not a file. */
+static const char *file_of(const struct kmr_ctl_disk *disk)
 {
-    return kmr_xml_text(
-        kmr_xml_find(disk, "source/@file[not(starts-with(., '/dev/'))]"));
+    return disk->kind == KMR_CTL_DISK_FILE &&
+                   !g_str_has_prefix(disk->path, "/dev/")
+               ? disk->path
+               : NULL;
 }
 
-kmr_err kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state)
+kmr_err kmr_ctl_tpm_image_read(const struct kmr_ctl_disk *disk,
+                               GBytes **ret_state)
 {
-    g_autofree char *file = file_of(disk);
+    const char *file = file_of(disk);
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
     g_autofree struct slot *slots = g_new0(struct slot, SLOTS);
     const struct slot *newest;
     GBytes *state = NULL;
-    int err;
 
-    if ((!file || access(file, F_OK) == 0 || errno != ENOENT) &&
-        ((err = kmr_ctl_chain_open_top(disk, &image)) ||
-         (err = kmr_ctl_disk_copy_read(KMR_CTL_COPY_END(image),
-                                       KMR_DOMXML_TPM_BYTES, slots)))) {
-        return err;
+    if (!file || access(file, F_OK) == 0 || errno != ENOENT) {
+        TRY(kmr_ctl_chain_open_top(disk, &image));
+        TRY(kmr_ctl_disk_copy_read(KMR_CTL_COPY_END(image),
+                                   KMR_DOMXML_TPM_BYTES, slots));
     }
     TRY(check_format(&slots[0]));
     TRY(check_format(&slots[1]));
@@ -110,9 +110,10 @@ kmr_err kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state)
     return 0;
 }
 
-kmr_err kmr_ctl_tpm_image_erase(const xmlNode *disk)
+kmr_err kmr_ctl_tpm_image_erase(const struct kmr_ctl_disk *disk)
 {
-    g_autofree char *file = file_of(disk), *directory = NULL;
+    const char *file = file_of(disk);
+    g_autofree char *directory = NULL;
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
     KMR_CTL_FD_AUTO int dir = -1;
 

@@ -256,8 +256,7 @@ static int estimate_main(const struct kmr_ctl_args *args)
         return kmr_ctl_error_exit_status(kmr_ctl_last_error());
     }
     predict(&estimate, samples,
-            kmr_ctl_storage_mode_choose(
-                estimate.observation.domain->root->doc) ==
+            kmr_ctl_storage_mode_choose(estimate.observation.domain) ==
                 KMR_CTL_STORAGE_REPLICATED,
             SIZE_MAX);
     if (args->format == KMR_CTL_TEXT) {

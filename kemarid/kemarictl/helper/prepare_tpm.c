@@ -168,7 +168,7 @@ static kmr_err prepare(const struct kmr_domxml *dom, const char *node)
                             objection ? objection
                                       : "the TPM needs a volume for its state");
     }
-    TRY(kmr_ctl_tpm_image_read(disk, &state));
+    TRY(kmr_ctl_tpm_image_read(kmr_ctl_disk_read((xmlNode *)disk), &state));
     if (!state) {
         err = prepare_first_boot(dom, disk, node);
     } else if (!(err = kmr_ctl_swtpm_keep_original(uuid))) {

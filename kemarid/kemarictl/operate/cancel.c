@@ -66,7 +66,7 @@ static kmr_err cancel(struct kmr_ctl_operation *op)
     TRY(kmr_ctl_grow_cancel(op, true));
     TRY(kmr_ctl_virtual_domain_end(&op->vm));
     if (op->vm.definition) {
-        kmr_ctl_restore_image_remove_unpacked(op->vm.definition->xml);
+        kmr_ctl_restore_image_remove_unpacked(op->vm.definition->domain);
     }
     err = op->vm.suspended_s ? kmr_ctl_protection_resume(&op->vm) : 0;
     if (!err) {

@@ -270,26 +270,24 @@ char *kmr_ctl_device_change_unfilled(const xmlNode *config, const char *vm,
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     struct kmr_ctl_unfinished unfinished = kmr_ctl_unfinished_of(config, vm);
     char why[KMR_IMAGE_WHY_MAX], *target = NULL;
-    g_autofree char *path = NULL;
-    struct kmr_domxml *dom;
     struct kmr_image image;
-    const xmlNode *disk;
     const char *name;
 
     if (!(name = doubtful_device(&unfinished, node)) ||
         QUIETLY(kmr_ctl_definition_load(config, vm, &definition)) != 0 ||
-        definition->storage != KMR_CTL_STORAGE_REPLICATED ||
-        QUIETLY(parse(definition->xml, &dom)) != 0) {
+        definition->storage != KMR_CTL_STORAGE_REPLICATED) {
         return NULL;
     }
-    disk = kmr_ctl_device_change_find(dom, name);
-    if (kmr_domxml_is_writable(disk) && (path = kmr_ctl_chain_location(disk)) &&
-        kmr_image_inspect(path, kmr_ctl_chain_format(disk), SCAN_TIMEOUT_MS,
-                          &image, why) == 0 &&
+    const struct kmr_ctl_disk *disk = kmr_ctl_disk_read(
+        (xmlNode *)kmr_ctl_device_change_find(definition->domain->dom, name));
+    const char *path = kmr_ctl_chain_location(disk);
+
+    if (disk->writable && path &&
+        kmr_image_inspect(path, disk->format, SCAN_TIMEOUT_MS, &image, why) ==
+            0 &&
         image.data != KMR_IMAGE_DATA) {
-        target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
+        target = g_strdup(disk->target);
     }
-    kmr_domxml_free(dom);
     return target;
 }
 

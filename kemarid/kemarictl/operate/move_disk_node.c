@@ -121,8 +121,7 @@ static kmr_err inspect(struct kmr_ctl_vm *vm)
 /* kemarid takes an open image that has left its path for damaged. */
 static bool needs_link(struct task *task)
 {
-    g_autoptr(xmlDoc) live = NULL;
-    const xmlNode *source;
+    struct kmr_ctl_domain *live = NULL;
 
     if (QUIETLY(inspect(&task->vm)) != 0) {
         return true;
@@ -130,13 +129,12 @@ static bool needs_link(struct task *task)
     if (!own_replica(&task->vm).open) {
         return false;
     }
-    if (QUIETLY(kmr_ctl_local_domain_full_xml(task->vm.name, &live)) != 0) {
+    if (QUIETLY(kmr_ctl_local_domain_read(task->vm.name, KMR_CTL_VIEW_FULL,
+                                          &live)) != 0) {
         return true;
     }
-    for (int i = 1; (source = kmr_xml_findf(xmlDocGetRootElement(live),
-                                            "(devices/disk/source)[%d]", i));
-         i++) {
-        if (kmr_xml_prop_is(source, "file", task->new)) {
+    KMR_CTL_EACH_DISK(disk, live) {
+        if (g_strcmp0(disk->path, task->new) == 0) {
             return true;
         }
     }

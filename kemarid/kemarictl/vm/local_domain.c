@@ -179,28 +179,6 @@ kmr_err kmr_ctl_local_domain_read(const char *vm, enum kmr_ctl_domain_view view,
     return add_backing_chains(*ret_domain, full);
 }
 
-static kmr_err copy_view(const char *vm, enum kmr_ctl_domain_view view,
-                         xmlDoc **ret_doc)
-{
-    struct kmr_ctl_domain *domain = NULL;
-
-    TRY(kmr_ctl_local_domain_read(vm, view, &domain));
-    *ret_doc = xmlCopyDoc(domain->root->doc, 1);
-    return 0;
-}
-
-kmr_err kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc)
-{
-    return copy_view(vm,
-                     live ? KMR_CTL_VIEW_MIGRATABLE : KMR_CTL_VIEW_NEXT_BOOT,
-                     ret_doc);
-}
-
-kmr_err kmr_ctl_local_domain_full_xml(const char *vm, xmlDoc **ret_doc)
-{
-    return copy_view(vm, KMR_CTL_VIEW_FULL, ret_doc);
-}
-
 kmr_err kmr_ctl_local_domain_qmp(const char *vm, const char *command,
                                  json_t **ret_result)
 {

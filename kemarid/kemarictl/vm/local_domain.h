@@ -11,7 +11,6 @@
 #include <stdint.h>
 
 #include <jansson.h>
-#include <libxml/tree.h>
 
 #include "kemarictl/disk/domain.h"
 #include "kemarictl/util/error.h"
@@ -48,10 +47,6 @@ enum kmr_ctl_domain_view {
 /* Gets a view of the domain, including any passwords. */
 kmr_err kmr_ctl_local_domain_read(const char *vm, enum kmr_ctl_domain_view view,
                                   struct kmr_ctl_domain **ret_domain);
-
-/* These get a copy of a view's tree, for xmlFreeDoc(). */
-kmr_err kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc);
-kmr_err kmr_ctl_local_domain_full_xml(const char *vm, xmlDoc **ret_doc);
 
 /* Runs a QMP command. The optional `ret_result` receives a new reference. */
 kmr_err kmr_ctl_local_domain_qmp(const char *vm, const char *command,
