@@ -9,7 +9,7 @@ EXTRA_DIST += tests/unit/README.md tests/unit/libvirt-sandbox \
 TESTS += tests/unit/test_devices.sh
 
 noinst_PROGRAMS += tests/unit/ctl_server
-tests_unit_ctl_server_LDADD = $(kemari_libs)
+tests_unit_ctl_server_LDADD = $(kemari_libs) $(JANSSON_LIBS)
 
 if HAVE_CMOCKA
 # These tests run on the simulated cluster.
