@@ -315,3 +315,27 @@ def test_growth_goes_back_only_before_the_extension(state, cib, volume):
     assert "Checking all hosts" in kemarictl(*grow, status=1)
     kemarictl("cancel", "vm0")
     assert "kemari-operation-vm0" not in cib.read_text()
+
+
+@cases("state", grow=State("", set(), record(16, "grow", " vda 96M")))
+def test_half_grown_volume_is_never_given_up(state, cib, volume, fake_command):
+    """Each query of the CIB fails once, and then the definition is damaged."""
+    volume(96)
+    for number in range(1, 9):
+        Path("/run/calls").write_text("")
+        fake_command("cibadmin", f"""echo >>/run/calls
+            [ "$(wc -l </run/calls)" != {number} ] &&
+            exec /usr/sbin/cibadmin "$@" """)
+        kemarictl("cancel", "vm0", status=1)
+    cib.write_text(cib.read_text().replace("replicated", "unknown"))
+    assert "is damaged" in kemarictl("cancel", "vm0", status=1)
+    assert "kemari-operation-vm0" in cib.read_text()
+
+
+@cases("state", grow=State("", set(), record(16, "grow", " vda 96M").replace(
+    "/>", f">{attributes(device='vdz', size='1G', digest='0')}</template>")))
+def test_operands_of_a_replaced_record_are_ignored(state, cib, volume):
+    """Release 0.3 replaces only the description."""
+    volume(96)
+    assert "disk vda on node1 is already extended" in kemarictl(
+        "cancel", "vm0", status=1)

@@ -388,32 +388,24 @@ static int run_action(const struct kmr_ctl_args *args)
     return KMR_OCF_ERR_GENERIC;
 }
 
-static int print_verdict(const struct kmr_ctl_args *args)
+static const char *argument(const struct kmr_ctl_args *args, const char *name)
 {
-    g_autofree char *error = NULL;
-    const char *verdict =
-        strcmp(args->operands[0], "off") == 0
-            ? CATCH(&error,
-                    kmr_ctl_off_verdict(args->operands[1],
-                                        kmr_ipc_value(args->request_count,
-                                                      args->request, "node"),
-                                        kmr_ipc_value(args->request_count,
-                                                      args->request, "cause")))
-            : CATCH(&error,
-                    kmr_ctl_verdict(args->request_count, args->request));
+    return kmr_ipc_value(args->request_count, args->request, name);
+}
 
+static int print_verdict(const char *verdict)
+{
     if (!verdict) {
-        fprintf(stderr, "%s\n", error);
+        fprintf(stderr, "%s\n", kmr_ctl_last_error());
         return KMR_OCF_ERR_GENERIC;
     }
-    printf("%s\n", verdict);
+    puts(verdict);
     return KMR_OCF_SUCCESS;
 }
 
 static int complete(const struct kmr_ctl_args *args)
 {
-    const char *instance =
-        kmr_ipc_value(args->request_count, args->request, "resource");
+    const char *instance = argument(args, "resource");
     g_autofree char *id = g_strndup(instance, strcspn(instance, ":"));
     g_autoptr(GString) changes = g_string_new(NULL);
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
@@ -457,8 +449,13 @@ static int resource_main(const struct kmr_ctl_args *args)
     struct qemu_info info;
     int result;
 
-    if (strcmp(action, "verdict") == 0 || strcmp(action, "off") == 0) {
-        return print_verdict(args);
+    if (strcmp(action, "verdict") == 0) {
+        return print_verdict(
+            kmr_ctl_verdict(args->request_count, args->request));
+    }
+    if (strcmp(action, "off") == 0) {
+        return print_verdict(kmr_ctl_off_verdict(vm, argument(args, "node"),
+                                                 argument(args, "cause")));
     }
     if (strcmp(action, "complete") == 0) {
         return complete(args);

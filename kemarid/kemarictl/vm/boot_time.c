@@ -29,20 +29,6 @@ static uint32_t memory_mib(const xmlNode *config, const char *vm,
     return domain ? (uint32_t)MIN(domain->memory_bytes >> 20, INT32_MAX) : 0;
 }
 
-/* Returns UINT64_MAX for a notation that only Pacemaker understands. */
-static uint64_t parse_s(const char *text)
-{
-    char *unit;
-    uint64_t count = g_ascii_strtoull(text, &unit, 10);
-
-    if (g_str_has_prefix(unit, "ms")) {
-        return count / 1000;
-    }
-    if (*unit == 'm') {
-        return count * 60;
-    }
-    return *unit == 's' || *unit == '\0' ? count : UINT64_MAX;
-}
 
 /* Returns the <op> of the action that fits the VM's kind of resource, or NULL. */
 static xmlNode *find_op(const xmlNode *config, const char *vm,
@@ -80,7 +66,7 @@ kmr_err kmr_ctl_boot_time_allow(xmlNode *config, const char *vm,
 
     /* Without an <op>, the administrator's op_defaults apply. */
     if (needed_s <= kmr_ctl_settings_start_ms(vm) / 1000 || !op ||
-        parse_s(kmr_ctl_cib_prop(op, "timeout")) >= timeout_s) {
+        kmr_ctl_cib_seconds(kmr_ctl_cib_prop(op, "timeout")) >= timeout_s) {
         return 0;
     }
     printf("Raising the %s timeout of %s to %u s, for its memory's size\n",
@@ -113,7 +99,8 @@ unsigned kmr_ctl_boot_time_shutdown_s(const xmlNode *config, const char *vm)
     const xmlNode *op = find_op(config, vm, "demote", "stop");
     uint32_t max_ms =
         kmr_config_for_vm(kmr_ctl_settings(), vm, 0).timeouts.shutdown_ms;
-    uint64_t timeout_s = MIN(parse_s(timeout_of(config, op)), TIMEOUT_MAX_S);
+    unsigned timeout_s =
+        MIN(kmr_ctl_cib_seconds(timeout_of(config, op)), TIMEOUT_MAX_S);
 
-    return MAX(MIN((unsigned)timeout_s * 3 / 4, max_ms / 1000), 1);
+    return MAX(MIN(timeout_s * 3 / 4, max_ms / 1000), 1);
 }

@@ -73,6 +73,29 @@ int kmr_ctl_cib_score(const char *value)
     return (int)CLAMP(score, -KMR_CTL_INFINITY, KMR_CTL_INFINITY);
 }
 
+unsigned kmr_ctl_cib_seconds(const char *value)
+{
+    char *unit;
+    guint64 count = g_ascii_strtoull(value, &unit, 10);
+
+    unit += strspn(unit, " ");
+    if (g_str_has_prefix(unit, "ms")) {
+        return (unsigned)MIN(count / 1000, G_MAXINT);
+    }
+    count = MIN(count, G_MAXINT / 3600);
+    switch (*unit) {
+    case 'h':
+        return (unsigned)count * 3600;
+    case 'm':
+        return (unsigned)count * 60;
+    case 's':
+    case '\0':
+        return (unsigned)count;
+    default:
+        return G_MAXUINT;
+    }
+}
+
 /* ---- Node attributes ---- */
 
 /* Rules are left out here, so that an attribute cannot depend on itself. */

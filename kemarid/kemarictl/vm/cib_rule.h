@@ -39,6 +39,9 @@ bool kmr_ctl_cib_is_false(const char *value);
 #define KMR_CTL_INFINITY 1000000
 int kmr_ctl_cib_score(const char *value);
 
+/* Returns a duration in seconds, or G_MAXUINT for a notation such as PT1M. */
+unsigned kmr_ctl_cib_seconds(const char *value);
+
 /* Returns true if the <rule> applies now. */
 bool kmr_ctl_cib_rule_holds(const xmlNode *rule,
                             const struct kmr_ctl_rule_scope *scope);

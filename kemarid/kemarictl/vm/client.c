@@ -134,12 +134,10 @@ kmr_err kmr_ctl_client_get_status(const char *vm,
 {
     const char *const request[] = { "status", vm, NULL };
     json_auto_t *reply = NULL;
-    int err = kmr_ctl_client_call(request, KMR_CTL_CLIENT_WAIT_MS, &reply);
 
-    if (!err) {
-        *ret_status = kmr_info_status_new(reply);
-    }
-    return err;
+    TRY(kmr_ctl_client_call(request, KMR_CTL_CLIENT_WAIT_MS, &reply));
+    *ret_status = kmr_info_status_new(reply);
+    return 0;
 }
 
 struct kmr_info_status *kmr_ctl_client_status(int wait_ms)

@@ -123,9 +123,8 @@ kmr_err kmr_ctl_constraints_check_movable(const xmlNode *config, const char *id)
 kmr_err kmr_ctl_constraints_check_promotable(const xmlNode *config,
                                              const char *id)
 {
-    int err = check(config, id, immovable);
-
-    return err ? err : check(config, id, unsafe);
+    TRY(check(config, id, immovable));
+    return check(config, id, unsafe);
 }
 
 /* ---- The translation ---- */

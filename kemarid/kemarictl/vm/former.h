@@ -37,4 +37,7 @@ bool kmr_ctl_last_backup_age(const char *vm, char *ret_text, size_t size);
 #define kmr_ctl_last_backup_get(vm) \
     kmr_ctl_last_backup_time(kmr_ctl_former()->config, vm)
 
+#define kmr_ctl_pair_status_is_deleted(pair) \
+    kmr_ctl_pacemaker_is_deleted(kmr_ctl_former(), pair)
+
 #endif

@@ -86,3 +86,11 @@ enum kmr_ctl_target kmr_ctl_pacemaker_target_of(
     return resource.clone[0] ? KMR_CTL_TARGET_PROMOTABLE
                              : KMR_CTL_TARGET_NONPROMOTABLE;
 }
+
+bool kmr_ctl_pacemaker_is_deleted(const struct kmr_ctl_cluster *cluster,
+                                  const struct kmr_info_pair *pair)
+{
+    return (kmr_ctl_pair_status_is(pair, "stopped") ||
+            (kmr_ctl_pair_status_is(pair, "failed") && !*pair->primary.node)) &&
+           kmr_ctl_pacemaker_target_of(cluster, pair) == KMR_CTL_TARGET_NONE;
+}

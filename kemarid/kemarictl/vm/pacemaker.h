@@ -44,6 +44,13 @@ GStrv kmr_ctl_pacemaker_list_vms(const struct kmr_ctl_cluster *cluster);
 enum kmr_ctl_target kmr_ctl_pacemaker_target_of(
     const struct kmr_ctl_cluster *cluster, const struct kmr_info_pair *pair);
 
+/*
+ * Returns true if the VM is down and its resource was deleted. kemarid keeps
+ * the ownership record of such a VM, in case it is configured again.
+ */
+bool kmr_ctl_pacemaker_is_deleted(const struct kmr_ctl_cluster *cluster,
+                                  const struct kmr_info_pair *pair);
+
 #include "kemarictl/vm/former.h"
 
 #endif

@@ -4,8 +4,6 @@
 
 #include <string.h>
 
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/unfinished.h"
 
 #define LONG_ROUND_MS 10000
@@ -138,12 +136,6 @@ bool kmr_ctl_pair_status_needs_fencing(const struct kmr_info_pair *pair)
            kmr_info_count(pair->voters) == 2;
 }
 
-bool kmr_ctl_pair_status_is_deleted(const struct kmr_info_pair *pair)
-{
-    return (kmr_ctl_pair_status_is(pair, "stopped") ||
-            (kmr_ctl_pair_status_is(pair, "failed") && !*pair->primary.node)) &&
-           kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONE;
-}
 
 bool kmr_ctl_pair_status_is_outdated(const struct kmr_info_pair *pair)
 {

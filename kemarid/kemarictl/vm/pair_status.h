@@ -79,12 +79,6 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict_parse(const char *text);
  */
 bool kmr_ctl_pair_status_needs_fencing(const struct kmr_info_pair *pair);
 
-/*
- * Returns true if the VM is down and its resource was deleted. kemarid keeps
- * the ownership record of such a VM, in case it is configured again.
- */
-bool kmr_ctl_pair_status_is_deleted(const struct kmr_info_pair *pair);
-
 /* Returns true if any QEMU of the VM runs an outdated emulator. */
 bool kmr_ctl_pair_status_is_outdated(const struct kmr_info_pair *pair);
 
@@ -101,5 +95,7 @@ int kmr_ctl_pair_status_verify_percent(const struct kmr_info_pair *pair);
 /* Returns the bytes that a resync could not read, on all disks. */
 long long kmr_ctl_pair_status_unreadable_bytes(
     const struct kmr_info_pair *pair);
+
+#include "kemarictl/vm/pacemaker.h"
 
 #endif

@@ -245,12 +245,14 @@ static kmr_err set_suspension(struct kmr_ctl_vm *vm, unsigned seconds)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = SUSPEND_TIMEOUT_MS };
     g_autofree char *duration = g_strdup_printf("%u", seconds);
-    int err;
 
     kmr_ctl_wait_restart(&wait);
-    while (!(err = kmr_ctl_client_call(KMR_ARGV("suspend", vm->name, duration),
-                                       KMR_CTL_CLIENT_WAIT_MS, NULL)) &&
-           kmr_ctl_wait_next(&wait)) {
+    while (true) {
+        TRY(kmr_ctl_client_call(KMR_ARGV("suspend", vm->name, duration),
+                                KMR_CTL_CLIENT_WAIT_MS, NULL));
+        if (!kmr_ctl_wait_next(&wait)) {
+            break;
+        }
         if (QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 &&
             shows_suspension(vm, seconds)) {
             return 0;
@@ -258,9 +260,6 @@ static kmr_err set_suspension(struct kmr_ctl_vm *vm, unsigned seconds)
         if (kmr_ctl_pair_status_is(vm->pair, "stopped")) {
             return kmr_ctl_fail(-ESRCH, "%s is not running", vm->name);
         }
-    }
-    if (err) {
-        return err;
     }
     return kmr_ctl_fail(-ETIMEDOUT,
                         "%s stays %s; its node may be failing, draining "

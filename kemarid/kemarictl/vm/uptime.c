@@ -19,8 +19,9 @@ static kmr_err add_guest(json_t *guests, const struct kmr_info_status *status,
     json_auto_t *events = NULL;
     const json_t *event;
     size_t i;
-    int err = kmr_ctl_client_call(KMR_ARGV("events", vm),
-                                  KMR_CTL_CLIENT_WAIT_MS, &events);
+
+    TRY(kmr_ctl_client_call(KMR_ARGV("events", vm), KMR_CTL_CLIENT_WAIT_MS,
+                            &events));
 
     json_array_foreach(events, i, event) {
         if (kmr_ctl_json_is(event, "to", kmr_phase_text(KMR_PHASE_BOOTING))) {
@@ -31,26 +32,24 @@ static kmr_err add_guest(json_t *guests, const struct kmr_info_status *status,
                         json_pack("{s:s, s:s, s:I}", "boot", boot, "qemu",
                                   pair->primary.instance, "connected",
                                   status->connected_mono_us));
-    return err;
+    return 0;
 }
 
 kmr_err kmr_ctl_uptime_begin(const char *vm, json_t **ret_guests)
 {
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
-    int err = kmr_ctl_client_get_status(NULL, &status);
+
 
     *ret_guests = json_object();
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_client_get_status(NULL, &status));
     KMR_INFO_EACH(pair, status->pairs) {
-        if (!err && (!vm || g_str_equal(pair->name, vm)) &&
+        if ((!vm || g_str_equal(pair->name, vm)) &&
             !kmr_ctl_pair_status_is(pair, "stopped") &&
             !kmr_ctl_pair_status_is(pair, "failed")) {
-            err = add_guest(*ret_guests, status, pair);
+            TRY(add_guest(*ret_guests, status, pair));
         }
     }
-    return err;
+    return 0;
 }
 
 static bool differs(const json_t *before, const json_t *now, const char *key)

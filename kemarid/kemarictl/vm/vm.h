@@ -35,7 +35,8 @@ struct kmr_ctl_replica {
 
 struct kmr_ctl_vm {
     const char *name;
-    struct kmr_ctl_cluster cluster;
+    struct kmr_ctl_cluster
+        cluster; /* Load its status only by the functions below. */
 
     /* kmr_ctl_vm_refresh() sets these from kemarid's status. */
     struct kmr_info_status *status; /* the snapshot's, or NULL before a reply */

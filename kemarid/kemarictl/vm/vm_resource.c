@@ -177,13 +177,9 @@ static unsigned default_timeout_s(const xmlNode *primitive)
         kmr_ctl_cib_value(kmr_xml_find(primitive,
                                        "/*/configuration/op_defaults"),
                           "meta_attributes", "timeout", primitive);
-    char *unit;
-    guint64 number = MIN(g_ascii_strtoull(text, &unit, 10), G_MAXUINT / 3600);
+    unsigned seconds = kmr_ctl_cib_seconds(text);
 
-    return (unsigned)(g_str_has_prefix(unit, "ms") ? number / 1000
-                      : unit[0] == 'm'             ? number * 60
-                      : unit[0] == 'h'             ? number * 3600
-                                                   : number);
+    return seconds == G_MAXUINT ? 0 : seconds;
 }
 
 /* Adds the missing operations and timeouts, with the IDs that pcs would use. */
