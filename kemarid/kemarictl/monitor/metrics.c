@@ -24,7 +24,6 @@
 #include "storage/filepoll.h"
 
 #define USAGE_TIMEOUT_MS 2000u
-#define CIB_TIMEOUT_MS 3000u /* A scrape must end although Pacemaker hangs. */
 
 /* core/vm_state.h explains these states. */
 static const char *const states[] = { "protected", "syncing",     "degraded",
@@ -342,9 +341,7 @@ static int metrics_main(const struct kmr_ctl_args *args)
     print_flag("kemari_up", status->present,
                "Whether kemarid responds on this node.");
     if (status->present) {
-        KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {
-            .timeout_ms = CIB_TIMEOUT_MS
-        };
+        KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
         struct kmr_info_pair **pairs = NULL;
         g_autofree char *votes = kmr_ctl_critical_nodes_query_votes();
 
