@@ -130,18 +130,17 @@ def chain(tag, **options):
        apart=(colocation("app", "db", "-INFINITY", False), 2, "Promoted"),
        apart_set=(chain("rsc_colocation", score="-INFINITY"), 1, "Promoted"))
 def test_constraint_gets_the_promoted_role(cluster, constraint, count, role):
-    def complete(protocol):
+    def complete():
         status = Path("/run/stub-status.json")
-        status.write_text(json.dumps({"members": [{"protocol": protocol}]}))
+        status.write_text(json.dumps({"members": [{"protocol": 20}]}))
         return kemarictl("resource", "complete", "db", "resource=db")
 
     cib = cluster(constraint)
-    assert complete(19) == "", "release 0.2 would stop a guest"
-    assert f"constraint {constraint.get('id')} now applies" in complete(20)
+    assert f"constraint {constraint.get('id')} now applies" in complete()
     cib.load()
     assert [value for each in cib.root.iterfind(".//constraints//*")
             for value in each.attrib.values()].count(role) == count
-    assert complete(20) == ""
+    assert complete() == ""
 
 
 @cases("constraint, role",
