@@ -6,18 +6,23 @@
 
 /* Returns what an effect does to its VM, or NULL if it has no usual line. */
 static const char *predicate_of(const struct kmr_ctl_cluster *cluster,
+                                const struct kmr_ctl_plan *plan,
                                 const struct kmr_ctl_effect *effect)
 {
     const struct kmr_info_pair *pair =
         KMR_INFO_FIND(cluster->status->pairs, name, effect->vm);
     const char *node = pair ? pair->primary.node : "";
+    bool stops = kmr_ctl_plan_find(plan, KMR_CTL_STOPS, effect->vm);
 
     switch (effect->kind) {
     case KMR_CTL_DEFINE:
         return "gets a new definition";
     case KMR_CTL_BOOT:
-        return *node ? "keeps running" : "boots";
+        return *node && !stops ? "keeps running" : "boots";
     case KMR_CTL_STOP:
+        if (kmr_ctl_plan_find(plan, KMR_CTL_BOOT, effect->vm)) {
+            return *node ? "shuts down" : NULL;
+        }
         return *node ? "shuts down, and stays off" : "stays off";
     case KMR_CTL_KILL:
         return kmr_ctl_text(
@@ -37,9 +42,11 @@ static const char *predicate_of(const struct kmr_ctl_cluster *cluster,
 }
 
 static const char *line_of(const struct kmr_ctl_cluster *cluster,
+                           const struct kmr_ctl_plan *plan,
                            const struct kmr_ctl_effect *effect, bool is_first)
 {
-    const char *predicate = effect->vm ? predicate_of(cluster, effect) : NULL;
+    const char *predicate =
+        effect->vm ? predicate_of(cluster, plan, effect) : NULL;
 
     if (effect->text || !predicate) {
         return effect->text;
@@ -74,7 +81,7 @@ const char **kmr_ctl_preview(const struct kmr_ctl_cluster *cluster,
             plan->summary && !effect->text && g_strcmp0(effect->vm, vm) == 0;
 
         if (!line && !is_summarized) {
-            line = line_of(cluster, effect, !lines);
+            line = line_of(cluster, plan, effect, !lines);
         }
         if (line) {
             KMR_CTL_APPEND(lines, line);

@@ -43,6 +43,9 @@ static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
     const struct kmr_info_pair *pair =
         kmr_ctl_evidence_pair(evidence, effect->vm);
 
+    if (!evidence->cluster->status->quorate) {
+        return "this node has no quorum; start more nodes, and try again";
+    }
     /* The plan itself puts the data and the definition in order. */
     if (effect->node) {
         return NULL;
