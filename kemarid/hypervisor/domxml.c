@@ -56,7 +56,7 @@ __attribute__((format(printf, 4, 5))) static int fail(
     return -EBADMSG;
 }
 
-char *kmr_domxml_read_name(const xmlNode *root)
+static char *read_name(const xmlNode *root)
 {
     xmlChar *content = xmlNodeGetContent(kmr_xml_child(root, "name"));
     char *name = content && kmr_vm_id_is_domain_name((char *)content)
@@ -69,7 +69,7 @@ char *kmr_domxml_read_name(const xmlNode *root)
 
 char *kmr_domxml_read_vm(const xmlNode *root)
 {
-    g_autofree char *name = kmr_domxml_read_name(root);
+    g_autofree char *name = read_name(root);
 
     return name ? kmr_vm_id(name) : NULL;
 }
@@ -200,7 +200,7 @@ static int validate(struct kmr_domxml *dom, struct kmr_domxml_error *error)
                     "<domain> needs type='kvm' or type='qemu'");
     }
     node = kmr_xml_child(root, "name");
-    dom->name = kmr_domxml_read_name(root);
+    dom->name = read_name(root);
     if (!dom->name) {
         return fail(error, dom->source, kmr_xml_line(node ? node : root),
                     "<domain> needs a <name> of at most %d bytes, without a "

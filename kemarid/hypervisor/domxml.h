@@ -149,11 +149,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
 struct _xmlDoc;
 struct _xmlNode;
 
-/*
- * These return the <name> of the <domain> `root` with any surrounding spaces,
- * and the VM's ID, to g_free(). They return NULL if it has no valid name.
- */
-char *kmr_domxml_read_name(const struct _xmlNode *root);
+/* Returns the VM's ID of the <domain> `root` to g_free(), or NULL. */
 char *kmr_domxml_read_vm(const struct _xmlNode *root);
 
 /*

@@ -108,6 +108,19 @@ static void test_edit_of_a_copy(void **)
     assert_string_equal(domain->name, "vm0");
 }
 
+/* The hook must see the disks of a domain that Kemari itself would refuse. */
+static void test_foreign(void **)
+{
+    KMR_CTL_SCRATCH_SCOPE;
+    const char *xml =
+        "<domain type='hvf'><name>x</name><vcpu>9999</vcpu><devices>" DISK(
+            "vda", "<source file='/a'/>") "</devices></domain>";
+
+    assert_null(kmr_ctl_domain_try(xml));
+    assert_string_equal(kmr_ctl_domain_try_foreign(xml)->disks->path, "/a");
+    assert_null(kmr_ctl_domain_try_foreign("<domain"));
+}
+
 static struct kmr_ctl_domain *with_devices(unsigned count)
 {
     g_autoptr(GString) devices = g_string_new(NULL);
@@ -132,9 +145,8 @@ static void test_limits(void **)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_fields),
-        cmocka_unit_test(test_identity),
-        cmocka_unit_test(test_edit_of_a_copy),
+        cmocka_unit_test(test_fields),         cmocka_unit_test(test_identity),
+        cmocka_unit_test(test_edit_of_a_copy), cmocka_unit_test(test_foreign),
         cmocka_unit_test(test_limits),
     };
 

@@ -8,21 +8,20 @@
 
 #include "common/file.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/define/definition_conflict.h"
-#include "kemarictl/define/guard.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/vm_resource.h"
 #include "kemarictl/util/scratch.h"
+#include "storage/image.h"
 
 #define VIRSH_TIMEOUT_MS 20000u
 #define POOL_DIR "/run/libvirt/storage"
-#define USED_FILES                                                \
-    "(.//source/@file | .//source/@dev | os/nvram | os/kernel | " \
-    "os/initrd | os/loader)"
+#define USED_FILES \
+    ".//source/@file | .//source/@dev | os/kernel | os/initrd | os/loader"
 
 struct search {
     const struct kmr_domxml *dom;
@@ -107,16 +106,12 @@ static void follow(struct search *search, const char *start, const char *user)
     }
 }
 
-static void follow_domain(struct search *search, const xmlNode *root,
-                          const char *kind, const char *name)
+static void follow_domain(struct search *search,
+                          const struct kmr_ctl_domain *domain, const char *user)
 {
-    g_autofree char *user = g_strdup_printf("the %s %s", kind, name);
-    const xmlNode *file;
-
-    for (int i = 1; (file = kmr_xml_findf(root, USED_FILES "[%d]", i)); i++) {
-        g_autofree char *path = kmr_xml_text(file);
-
-        follow(search, path, user);
+    follow(search, domain->nvram, user);
+    KMR_XML_EACH(file, domain->root, USED_FILES) {
+        follow(search, kmr_ctl_xml_str(file, "."), user);
     }
 }
 
@@ -127,7 +122,6 @@ static void search_vm(const xmlNode *config, struct search *search,
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     g_autofree char *error = NULL;
-    struct kmr_domxml *dom;
 
     if (strcmp(vm, kmr_domxml_name(search->dom)) == 0) {
         return;
@@ -137,14 +131,12 @@ static void search_vm(const xmlNode *config, struct search *search,
         struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(
             kmr_ctl_vm_resource_primitive(config, vm));
 
-
         if (!resource.config[0] || access(resource.config, F_OK) == 0) {
             object(search, "cannot tell which images %s uses: %s", vm, error);
         }
-    } else if ((dom = kmr_ctl_definition_conflict_parse(definition))) {
-        follow_domain(search, xmlDocGetRootElement(kmr_domxml_doc(dom)), "VM",
-                      vm);
-        kmr_domxml_free(dom);
+    } else {
+        follow_domain(search, definition->domain,
+                      kmr_ctl_text("the VM %s", vm));
     }
 }
 
@@ -171,12 +163,10 @@ static void search_domain(struct search *search, const char *uuid,
                           const char *option)
 {
     /* An operand would be taken for a VM's ID. */
-    g_autofree char *domain = g_strconcat("--domain=", uuid, NULL);
-    g_autofree char *xml = NULL, *error = NULL, *name = NULL;
-    g_autoptr(xmlDoc) doc = NULL;
-    xmlNode *root;
+    const char *word = kmr_ctl_text("--domain=%s", uuid);
+    g_autofree char *xml = NULL, *error = NULL;
 
-    if (CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV("dumpxml", domain, option),
+    if (CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV("dumpxml", word, option),
                                             NULL, VIRSH_TIMEOUT_MS, &xml)) !=
         0) {
         /* A transient domain may have ended meanwhile. */
@@ -187,15 +177,19 @@ static void search_domain(struct search *search, const char *uuid,
         }
         return;
     }
-    doc = kmr_xml_parse(xml, strlen(xml));
-    root = xmlDocGetRootElement(doc);
-    name = kmr_xml_text(kmr_xml_child(root, "name"));
-    kmr_ctl_guard_resolve_volumes(root);
+    const struct kmr_ctl_domain *domain = kmr_ctl_domain_try_foreign(xml);
+
+    if (!domain) {
+        object(search, "cannot tell which images the libvirt domain %s uses",
+               uuid);
+        return;
+    }
     /* The UUID leads to the TPM's state. */
     if (strcmp(uuid, kmr_domxml_uuid(search->dom)) == 0) {
-        object(search, "the libvirt domain %s has the VM's UUID", name);
+        object(search, "the libvirt domain %s has the VM's UUID", domain->name);
     }
-    follow_domain(search, root, "libvirt domain", name);
+    follow_domain(search, domain,
+                  kmr_ctl_text("the libvirt domain %s", domain->name));
 }
 
 static void search_domains(struct search *search, const char *filter,
@@ -225,15 +219,16 @@ static void add_pools(struct search *search)
     g_auto(GStrv) pools = kmr_file_list(POOL_DIR);
 
     for (char **pool = pools; *pool; pool++) {
-        g_autofree char *file = g_build_filename(POOL_DIR, *pool, NULL);
         g_autoptr(xmlDoc) doc =
-            g_str_has_suffix(file, ".xml") ? kmr_xml_read_file(file) : NULL;
-        g_autofree char *directory = kmr_xml_text(
-            kmr_xml_find(xmlDocGetRootElement(doc),
-                         "pool[@type='dir' or @type='fs' or @type='netfs']"
-                         "/target/path"));
+            g_str_has_suffix(*pool, ".xml")
+                ? kmr_xml_read_file(kmr_ctl_text(POOL_DIR "/%s", *pool))
+                : NULL;
+        const char *directory =
+            kmr_ctl_xml_str(xmlDocGetRootElement(doc),
+                            "pool[@type='dir' or @type='fs' or @type='netfs']"
+                            "/target/path");
 
-        if (directory) {
+        if (*directory) {
             json_object_set_new(search->directories, directory, json_true());
         }
     }

@@ -10,6 +10,7 @@
 #include "kemarictl/util/scratch.h"
 
 #define NVRAM_DEFAULT "/var/lib/libvirt/qemu/nvram/%s_VARS.fd"
+#define POOL_FILE "/run/libvirt/storage/%s.xml"
 
 static thread_local int error_line;
 
@@ -173,6 +174,41 @@ struct kmr_ctl_domain *kmr_ctl_domain_try(const char *xml)
         QUIETLY(kmr_ctl_domain_parse(xml, "", &domain));
     }
     return domain;
+}
+
+static void resolve_volume(xmlNode *source)
+{
+    g_autoptr(xmlDoc) pool = kmr_xml_read_file(
+        kmr_ctl_text(POOL_FILE, kmr_ctl_xml_str(source, "@pool")));
+    const char *directory =
+        kmr_ctl_xml_str(xmlDocGetRootElement(pool), "pool/target/path");
+
+    if (*directory) {
+        kmr_xml_set(source, "file",
+                    kmr_ctl_text("%s/%s", directory,
+                                 kmr_ctl_xml_str(source, "@volume")));
+    }
+}
+
+struct kmr_ctl_domain *kmr_ctl_domain_try_foreign(const char *xml)
+{
+    g_autoptr(xmlDoc) doc = xml ? kmr_xml_parse(xml, strlen(xml)) : NULL;
+    xmlNode *root = xmlDocGetRootElement(doc);
+
+    if (!root) {
+        return NULL;
+    }
+    KMR_XML_EACH(
+        node, root,
+        "*[not(self::name or self::uuid or self::os or self::devices)] | devices/*[not(self::disk)]") {
+        kmr_xml_drop(node);
+    }
+    KMR_XML_EACH(source, root, "//source[@volume]") {
+        resolve_volume(source);
+    }
+    kmr_xml_set(root, "type", "kvm");
+    xmlNewChild(root, NULL, BAD_CAST "memory", BAD_CAST "1");
+    return kmr_ctl_domain_try(kmr_ctl_keep(kmr_xml_dump(doc, "UTF-8"), g_free));
 }
 
 struct kmr_ctl_domain *kmr_ctl_domain_copy(const struct kmr_ctl_domain *domain)

@@ -65,6 +65,13 @@ int kmr_ctl_domain_error_line(void);
 /* Returns the parsed `xml`, or NULL if it is NULL or invalid. Sets no error. */
 struct kmr_ctl_domain *kmr_ctl_domain_try(const char *xml);
 
+/*
+ * Does the same for a domain of another client of libvirt, which need not be
+ * valid for Kemari. Only its name, UUID, <os> and disks are kept. A volume of a
+ * storage pool gets its path, so this reads the pool's file.
+ */
+struct kmr_ctl_domain *kmr_ctl_domain_try_foreign(const char *xml);
+
 /* Returns a domain with its own copy of the tree. */
 struct kmr_ctl_domain *kmr_ctl_domain_copy(const struct kmr_ctl_domain *domain);
 

@@ -10,6 +10,7 @@
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 
 /* The bus is unprivileged, and cannot read kemarid's own directory. */
 #define POLICY_DIR KMR_LOCALSTATEDIR "/lib/kemari-dbus"
@@ -40,23 +41,15 @@ static void deny(GString *rules, const char *prefix, const char *name,
     }
 }
 
-static void deny_domain(GString *rules, const xmlNode *root)
+static void deny_domain(GString *rules, const struct kmr_ctl_domain *domain)
 {
-    g_autofree char *name = kmr_domxml_read_name(root);
-    g_autofree char *uuid = kmr_xml_text(kmr_xml_child(root, "uuid"));
-    g_autofree char *domain = NULL, *snapshot = NULL;
-    g_auto(GStrv) files = NULL;
+    g_autofree char *uuid = g_strdelimit(g_strdup(domain->uuid), "-", '_');
+    const char *snapshot = kmr_ctl_text("domainsnapshot/_%s_", uuid);
+    g_auto(GStrv) files = kmr_file_list(SNAPSHOT_DIR "/%s", domain->name);
 
-    if (!name || !uuid) {
-        return;
-    }
-    g_strcanon(uuid, "0123456789abcdef", '_');
-    domain = g_strdup_printf("domain/_%s", uuid);
-    deny(rules, domain, "",
+    deny(rules, kmr_ctl_text("domain/_%s", uuid), "",
          KMR_ARGV("AttachDevice", "Destroy", "DetachDevice", "Rename",
                   "SnapshotCreateXML", "Undefine", "UpdateDevice"));
-    snapshot = g_strdup_printf("domainsnapshot/_%s_", uuid);
-    files = kmr_file_list(SNAPSHOT_DIR "/%s", name);
     for (char **file = files; *file; file++) {
         if (g_str_has_suffix(*file, ".xml")) {
             *strrchr(*file, '.') = '\0';
@@ -71,13 +64,13 @@ static void deny_definitions(GString *rules, const GPtrArray *vms)
     g_auto(GStrv) files = kmr_file_list(DEFINITION_DIR);
 
     for (char **file = files; *file; file++) {
-        g_autofree char *path = g_build_filename(DEFINITION_DIR, *file, NULL);
-        xmlDoc *doc = kmr_xml_read_file(path);
+        KMR_CTL_SCRATCH_SCOPE;
+        const struct kmr_ctl_domain *foreign = kmr_ctl_guard_read_foreign(
+            kmr_ctl_text(DEFINITION_DIR "/%s", *file));
 
-        if (kmr_ctl_guard_find_owner(vms, xmlDocGetRootElement(doc), NULL)) {
-            deny_domain(rules, xmlDocGetRootElement(doc));
+        if (kmr_ctl_guard_find_owner(vms, foreign, NULL)) {
+            deny_domain(rules, foreign);
         }
-        xmlFreeDoc(doc);
     }
 }
 
@@ -92,18 +85,15 @@ static void deny_volume(GString *rules, const char *key)
  * A volume's key is the path of a file, or the name of an RBD image. For that
  * of a block device, a virsh command is appended to `lookups`.
  */
-static void deny_volumes(GString *rules, GString *lookups, const xmlNode *root)
+static void deny_volumes(GString *rules, GString *lookups,
+                         const struct kmr_ctl_domain *domain)
 {
-    g_autofree char *nvram = kmr_xml_text(kmr_xml_find(root, "os/nvram"));
-
-    deny_volume(rules, nvram);
-    for (const xmlNode *n = kmr_xml_find(root, "devices/disk//source"); n;
-         n = kmr_xml_find(n, "following::source[ancestor::disk][1]")) {
-        g_autofree char *key =
-            kmr_xml_text(kmr_xml_find(n, "@file | @dev | @name"));
+    deny_volume(rules, domain->nvram);
+    KMR_XML_EACH(source, domain->root, "devices/disk//source") {
+        const char *key = kmr_ctl_xml_str(source, "@file | @dev | @name");
 
         deny_volume(rules, key);
-        if (key && kmr_xml_find(n, "@dev")) {
+        if (*key && kmr_xml_find(source, "@dev")) {
             g_autofree char *quoted = g_shell_quote(key);
 
             g_string_append_printf(lookups, "vol-key --vol %s; ", quoted);
@@ -172,11 +162,8 @@ static int guard_dbus_main(const struct kmr_ctl_args *args)
 
     (void)args;
     for (unsigned i = 0; i < vms->len; i++) {
-        const xmlNode *root =
-            xmlDocGetRootElement(kmr_domxml_doc(vms->pdata[i]));
-
-        deny_domain(rules, root);
-        deny_volumes(rules, lookups, root);
+        deny_domain(rules, vms->pdata[i]);
+        deny_volumes(rules, lookups, vms->pdata[i]);
     }
     if (!CATCH(&error, deny_devices(rules, lookups->str))) {
         fprintf(stderr, "keeping the previous rules: %s\n", error);
