@@ -55,6 +55,7 @@ kemarictl_SOURCES = \
 	%D%/vm/drained.c %D%/vm/drained.h \
 	%D%/vm/former.c %D%/vm/former.h \
 	%D%/vm/forward.c %D%/vm/forward.h \
+	%D%/vm/genid.c %D%/vm/genid.h \
 	%D%/vm/last_backup.c %D%/vm/last_backup.h \
 	%D%/vm/local_domain.c %D%/vm/local_domain.h \
 	%D%/vm/lock.c %D%/vm/lock.h \

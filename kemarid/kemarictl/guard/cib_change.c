@@ -5,6 +5,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/vm_resource.h"
 
 #define DEFINITION "kemari-definition-"
@@ -20,6 +21,32 @@ static const char *text_of(const xmlNode *element)
                      "resources/template[starts-with(@id, 'kemari-')] | "
                      ".//text()");
     return kmr_ctl_keep(kmr_xml_dump(copy, "UTF-8"), g_free);
+}
+
+/* Returns the VM's definition without its origin and generation ID, or NULL. */
+static const char *essence_of(const xmlNode *config, const char *vm)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+
+    if (QUIETLY(kmr_ctl_definition_load(config, vm, &definition)) != 0 ||
+        !definition->domain) {
+        return NULL;
+    }
+    xmlNodeSetContent(kmr_xml_child(definition->domain->root, "genid"), NULL);
+    return kmr_ctl_text("%d %s", definition->storage,
+                        kmr_ctl_domain_dump(definition->domain));
+}
+
+/* A new origin or generation ID cannot conflict with another VM. */
+static enum kmr_ctl_effect_kind kind_of_redefinition(const xmlNode *old,
+                                                     const xmlNode *new,
+                                                     const char *vm)
+{
+    const char *before = essence_of(old, vm);
+
+    return before && g_strcmp0(before, essence_of(new, vm)) == 0
+               ? KMR_CTL_CONFIGURE
+               : KMR_CTL_DEFINE;
 }
 
 /* Appends a `kind` for each VM that is enabled in `one`, but not in `other`. */
@@ -46,11 +73,11 @@ void kmr_ctl_cib_change_list(const xmlNode *old, const xmlNode *new,
     KMR_XML_EACH(template, new,
                  "resources/template[starts-with(@id, '" DEFINITION "')]") {
         const char *id = kmr_ctl_xml_str(template, "@id");
+        const char *vm = id + strlen(DEFINITION);
         const xmlNode *former = kmr_xml_findf(old, "resources/*[@id='%s']", id);
 
         if (!former || !g_str_equal(text_of(former), text_of(template))) {
-            KMR_CTL_PLAN(effects, KMR_CTL_DEFINE,
-                         .vm = id + strlen(DEFINITION));
+            KMR_CTL_PLAN(effects, kind_of_redefinition(old, new, vm), .vm = vm);
         }
     }
     if (g_str_equal(text_of(old), text_of(new))) {

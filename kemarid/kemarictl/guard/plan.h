@@ -28,8 +28,8 @@
  * STOP, KILL, RESET, RESTART  vm
  * MOVE       vm, [asked]
  * DRAIN      node
- * OVERWRITE, DELETE  vm, node, path: The VM must be stopped by then. Images
- *            that this very command has created need no effect.
+ * OVERWRITE, DELETE  vm, node, path, [outdated]: The VM must be stopped by then.
+ *            Images that this very command has created need no effect.
  * GIVE_UP    vm, [node, text]: With `node`, the preview says what the replica
  *            there really is.
  *
@@ -59,10 +59,11 @@ struct kmr_ctl_effect {
     const char *option;  /* gives the consent; spaces separate alternatives */
     const char *refusal; /* the error without it, in place of the usual one */
 
-    bool live;   /* The guest runs on meanwhile, and so do its dependents. */
-    bool asked;  /* The user has asked for this very move. */
-    bool urgent; /* It averts worse, as a takeover does, and is not judged. */
-    bool begun;  /* Only the runner sets this. */
+    bool live;     /* The guest runs on meanwhile, and so do its dependents. */
+    bool asked;    /* The user has asked for this very move. */
+    bool outdated; /* The new data has all of the old, so nothing is lost. */
+    bool urgent;   /* It averts worse, as a takeover does, and is not judged. */
+    bool begun;    /* Only the runner sets this. */
 };
 
 /* A zeroed plan is empty. It owns a copy of each text. */

@@ -54,8 +54,9 @@ static void judge_loss(const struct kmr_info_pair *pair,
                       effect->node ? effect->node : "");
     const char *text = describe(effect, replica);
 
-    KMR_CTL_REMARK(ruling, .text = text, .option = KMR_CTL_ACCEPT_DATA_LOSS,
-                   .restates = effect);
+    KMR_CTL_REMARK(ruling, .text = text, .restates = effect,
+                   .option =
+                       effect->outdated ? NULL : KMR_CTL_ACCEPT_DATA_LOSS);
     /* An image may be something else than its path suggests. */
     KMR_INFO_EACH(image, replica ? replica->images : NULL) {
         if (!g_str_equal(image->finding, "written") &&
