@@ -54,6 +54,7 @@ kemari_core_sources = \
 	kemarid/core/rebalance.c kemarid/core/rebalance.h \
 	kemarid/core/release.c kemarid/core/release.h \
 	kemarid/core/ownership_record.c kemarid/core/ownership_record.h \
+	kemarid/core/renamed_host.c kemarid/core/renamed_host.h \
 	kemarid/core/replica.c kemarid/core/replica.h \
 	kemarid/core/replica_boot.c kemarid/core/replica_boot.h \
 	kemarid/core/replica_lifecycle.c kemarid/core/replica_lifecycle.h \
@@ -98,6 +99,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/cluster_task.c kemarid/daemon/cluster_task.h \
 	kemarid/daemon/context.h \
 	kemarid/daemon/dbus_policy.c kemarid/daemon/dbus_policy.h \
+	kemarid/daemon/definition_watch.c kemarid/daemon/definition_watch.h \
 	kemarid/daemon/demote_stop_intent.c \
 	kemarid/daemon/demote_stop_intent.h \
 	kemarid/daemon/device_change.c kemarid/daemon/device_change.h \
@@ -115,6 +117,9 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/history.c kemarid/daemon/history.h \
 	kemarid/daemon/history_query.c kemarid/daemon/history_query.h \
 	kemarid/daemon/host_health.c kemarid/daemon/host_health.h \
+	kemarid/daemon/image_notes.c kemarid/daemon/image_notes.h \
+	kemarid/daemon/image_report.c kemarid/daemon/image_report.h \
+	kemarid/daemon/image_rescue.c kemarid/daemon/image_rescue.h \
 	kemarid/daemon/local_replica.c kemarid/daemon/local_replica.h \
 	kemarid/daemon/main.c \
 	kemarid/daemon/host_survey.c kemarid/daemon/host_survey.h \

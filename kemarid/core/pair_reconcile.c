@@ -23,6 +23,7 @@
 #include "core/owner_reconcile.h"
 #include "core/postcopy.h"
 #include "core/read_only.h"
+#include "core/renamed_host.h"
 #include "core/replica_lifecycle.h"
 #include "core/spare.h"
 #include "core/standby.h"
@@ -78,6 +79,7 @@ static void reconcile_common(struct kmr_step *step)
     pair->spare.due_ms = 0;
     pair->spare.wants_node = false;
     warn_of_duplicate(pair);
+    kmr_renamed_host_reconcile(step);
     kmr_disks_reconcile(pair);
     kmr_kept_memory_reconcile(pair, step->event->now_ms);
     kmr_read_only_reconcile(step);

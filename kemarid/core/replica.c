@@ -13,6 +13,7 @@
 
 #define X(name, text) text,
 KMR_TEXT_OF(kmr_images_text, kmr_images, KMR_IMAGE_STATES(X))
+KMR_TEXT_OF(kmr_replica_change_text, kmr_replica_change, KMR_REPLICA_CHANGES(X))
 KMR_TEXT_OF(kmr_store_op_text, kmr_store_op, KMR_STORE_OPS(X))
 #undef X
 #define X(name, overwrite, text) text,
@@ -26,6 +27,14 @@ bool kmr_relation_allows_copy(enum kmr_relation relation)
 #undef X
 
     return allows[relation];
+}
+
+const char *kmr_replica_relation_text(const struct kmr_replica *replica,
+                                      enum kmr_relation relation)
+{
+    return relation == KMR_RELATION_CHANGED
+               ? kmr_replica_change_text(replica->change)
+               : kmr_relation_text(relation);
 }
 
 uint64_t kmr_replica_id(const char *uuid)

@@ -51,6 +51,25 @@ enum kmr_images {
 /* Returns the text from the table above, as a static string. */
 const char *kmr_images_text(enum kmr_images images);
 
+/*
+ * What is known about images that are not intact, beyond that. The
+ * texts complete "the replica ...".
+ */
+#define KMR_REPLICA_CHANGES(X)                                         \
+    X(UNEXPLAINED, "was changed outside Kemari")                       \
+    X(OTHER_DEVICE, "is not on the device that its path now leads to") \
+    X(REDEFINED, "is intact, but the definition names other images")   \
+    X(HALF_RESTORED, "is inconsistent: a restore has not ended")
+enum kmr_replica_change {
+#define X(name, text) KMR_REPLICA_##name,
+    KMR_REPLICA_CHANGES(X)
+#undef X
+        KMR_REPLICA_CHANGE_COUNT
+};
+
+/* Returns the text from the table above, as a static string. */
+const char *kmr_replica_change_text(enum kmr_replica_change change);
+
 struct kmr_timeline {
     uint64_t id;
     uint64_t epoch; /* the replica's last epoch in this timeline */
@@ -90,6 +109,7 @@ struct kmr_metadata {
 struct kmr_replica {
     struct kmr_metadata meta;
     uint8_t images;      /* enum kmr_images */
+    uint8_t change;      /* enum kmr_replica_change */
     bool has_disks;      /* The VM has at least one writable disk. */
     bool has_device;     /* One of them is on a block device. */
     bool empty;          /* No writable disk holds any data. */
@@ -131,6 +151,10 @@ enum kmr_relation {
 
 /* Returns the text from the table above, as a static string. */
 const char *kmr_relation_text(enum kmr_relation relation);
+
+/* Does the same for `replica`, but names the cause of a change if it is known. */
+const char *kmr_replica_relation_text(const struct kmr_replica *replica,
+                                      enum kmr_relation relation);
 
 /* Returns true if a resync may overwrite a target with this relation. */
 bool kmr_relation_allows_copy(enum kmr_relation relation);

@@ -252,6 +252,9 @@ enum kmr_blocker kmr_replica_boot_blocker(const struct kmr_pair *pair)
     if (ours->images == KMR_IMAGES_UNUSABLE) {
         return KMR_BLOCKER_UNUSABLE;
     }
+    if (ours->change == KMR_REPLICA_HALF_RESTORED) {
+        return KMR_BLOCKER_CHANGED;
+    }
     if (begins_timeline(pair)) {
         return check_new_timeline(pair);
     }

@@ -174,7 +174,8 @@ static void open_as_target(struct kmr_step *step)
         return;
     }
     if (!kmr_relation_allows_copy(relation)) {
-        kmr_text_add(text, sizeof(text), kmr_relation_text(relation));
+        kmr_text_add(text, sizeof(text),
+                     kmr_replica_relation_text(ours, relation));
         kmr_text_add(text, sizeof(text), ", and is kept");
         fail_start(step, text);
         return;
@@ -245,6 +246,10 @@ const char *kmr_pair_force_refusal(const struct kmr_pair *pair)
 {
     const char *refusal = kmr_pair_discard_refusal(pair);
 
+    if (!refusal && pair->disks.replica.change == KMR_REPLICA_HALF_RESTORED) {
+        return "a restore has overwritten only a part of this node's replica; "
+               "repeat the restore, or choose another node";
+    }
     for (unsigned i = 0; !refusal && i < KMR_PEERS_MAX; i++) {
         const struct kmr_replica *theirs = &pair->peers[i].replica;
 
@@ -595,6 +600,25 @@ static void remember_use(struct kmr_pair *pair, uint64_t now_ms)
     }
 }
 
+/*
+ * Returns true if a closed replica needs regular inspections. Nothing reports
+ * a change of the XML, or the end of a restore's process.
+ */
+static bool needs_polling(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+    enum kmr_replica_change change = pair->disks.replica.change;
+
+    if (pair->phase == KMR_PHASE_IDLE &&
+        kmr_disks_boot_blocker(pair) != KMR_BLOCKER_NONE) {
+        return true;
+    }
+    return record->mode == KMR_MODE_DOWN &&
+           (change == KMR_REPLICA_HALF_RESTORED ||
+            (change == KMR_REPLICA_REDEFINED &&
+             kmr_record_is_current(record, pair->node)));
+}
+
 void kmr_replica_lifecycle_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -625,8 +649,7 @@ void kmr_replica_lifecycle_reconcile(struct kmr_step *step)
     }
     if (disks->replica.meta.open) {
         disks->due_ms = now_ms + KMR_METADATA_REFRESH_MS;
-    } else if (pair->phase == KMR_PHASE_IDLE &&
-               kmr_disks_boot_blocker(pair) != KMR_BLOCKER_NONE) {
-        disks->due_ms = now_ms + KMR_INSPECT_MS; /* The XML is not watched. */
+    } else if (needs_polling(pair)) {
+        disks->due_ms = now_ms + KMR_INSPECT_MS;
     }
 }

@@ -178,6 +178,18 @@ static bool is_up(const struct kmr_pair *pair, const char *node)
     return peer && peer->up;
 }
 
+/* Returns false, and adds nothing, unless the cause of a change is known. */
+static bool explain_change(const struct kmr_pair *pair, char *ret_text)
+{
+    enum kmr_replica_change change = pair->disks.replica.change;
+
+    if (change != KMR_REPLICA_UNEXPLAINED) {
+        append(ret_text, "this node's replica ",
+               kmr_replica_change_text(change));
+    }
+    return change != KMR_REPLICA_UNEXPLAINED;
+}
+
 /* Names the nodes that have a current replica. */
 static struct kmr_wait explain_stale(const struct kmr_pair *pair, char *text)
 {
@@ -240,7 +252,9 @@ struct kmr_wait kmr_wait_reason_format(const struct kmr_pair *pair,
         append(ret_text, kmr_blocker_text(blocker), "");
         return wait_for(KMR_WAIT_DISK_MODE, "");
     case KMR_BLOCKER_UNUSABLE:
-        append(ret_text, pair->disks.problem, "");
+        if (!explain_change(pair, ret_text)) {
+            append(ret_text, pair->disks.problem, "");
+        }
         break;
     case KMR_BLOCKER_READ_ONLY:
         append(ret_text, pair->read_only_text, "");
@@ -254,6 +268,10 @@ struct kmr_wait kmr_wait_reason_format(const struct kmr_pair *pair,
         break;
     case KMR_BLOCKER_CHANGED:
     case KMR_BLOCKER_EMPTY:
+        if (explain_change(pair, ret_text)) {
+            break; /* No choice of a replica would help. */
+        }
+        [[fallthrough]];
     case KMR_BLOCKER_OUTDATED:
     case KMR_BLOCKER_OTHER_VM:
     case KMR_BLOCKER_CONFLICT:

@@ -265,6 +265,10 @@ static void walk_replica(struct walk *walk, struct kmr_replica *object)
         walk_metadata(walk, &object->meta);
         KMR_REPLICA_FIELDS(WALK_NUMBER, WALK_FLAG)
     }
+    if (walk->version >= KMR_WIRE_IMAGES) {
+        walk_u8(walk, &object->change);
+        walk->bad |= object->change >= KMR_REPLICA_CHANGE_COUNT;
+    }
     end_part(walk, part);
 }
 

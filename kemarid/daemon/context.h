@@ -113,6 +113,7 @@ struct kmr_daemon {
     GQueue task_calls, task_executions;          /* cluster_task.c */
     struct kmr_timer dbus_policy_timer;          /* dbus_policy.c */
     bool dbus_policy_failed;                     /* dbus_policy.c */
+    struct kmr_definition_watch *definitions;    /* definition_watch.c */
     struct kmr_timer shutdown_timer;             /* dispatch.c */
     unsigned last_port_offset;                   /* engine_driver.c */
     struct kmr_history *history;                 /* history.c */

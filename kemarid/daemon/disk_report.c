@@ -132,12 +132,16 @@ void kmr_disk_report_attribute(const struct kmr_vm *vm,
 
     /*
      * The first case that applies describes the local replica:
-     * 1. A process other than the VM's QEMU has written to it.
+     * 1. A restore, or another process than the VM's QEMU, has written to it.
      * 2. It is current, and no image is emptied, changed or missing. It is
      *    "in-sync" if a second replica is current, and otherwise "newest".
      * 3. It is "stale", because no standby on this node is updating it.
      * 4. It is "resyncing". The total progress follows, in steps of 10 %.
      */
+    if (pair->disks.replica.change == KMR_REPLICA_HALF_RESTORED) {
+        kmr_text_set(ret_text, size, "stale, inconsistent");
+        return;
+    }
     if (pair->disks.replica.images == KMR_IMAGES_CHANGED ||
         pair->disks.replica.meta.tainted) {
         kmr_text_set(ret_text, size, kmr_images_text(KMR_IMAGES_CHANGED));

@@ -38,6 +38,7 @@
 #include "daemon/guest_watch.h"
 #include "daemon/history.h"
 #include "daemon/host_health.h"
+#include "daemon/image_rescue.h"
 #include "daemon/local_replica.h"
 #include "daemon/membership.h"
 #include "daemon/memory_keeper.h"
@@ -417,6 +418,7 @@ static void attach_modules(struct kmr_vm *vm)
     kmr_engine_driver_attach(vm);
     kmr_frame_relay_attach(vm);
     kmr_guest_watch_attach(vm);
+    kmr_image_rescue_attach(vm);
     kmr_local_replica_attach(vm);
     kmr_replica_watch_attach(vm);
     kmr_memory_keeper_attach(vm);
@@ -446,6 +448,7 @@ static void detach_modules(struct kmr_vm *vm)
     kmr_engine_driver_detach(vm);
     kmr_frame_relay_detach(vm);
     kmr_guest_watch_detach(vm);
+    kmr_image_rescue_detach(vm);
     kmr_local_replica_detach(vm);
     kmr_replica_watch_detach(vm);
     kmr_memory_keeper_detach(vm);

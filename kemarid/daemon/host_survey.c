@@ -14,6 +14,7 @@
 #include "common/proc.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
+#include "daemon/image_notes.h"
 #include "daemon/network_watch.h"
 #include "daemon/node_load.h"
 #include "daemon/notify.h"
@@ -42,7 +43,7 @@
 #define CHILDREN_MAX (KMR_CHILD_MAX / 4)
 
 struct received {
-    json_t *survey;
+    json_t *survey, *notes;
     uint32_t nodeid;
     uint64_t time_ms;
     struct kmr_config_pause pause; /* This outlasts a restart of its kemarid. */
@@ -55,7 +56,7 @@ struct kmr_host_survey {
     uint64_t due_ms;
     uint64_t awaited_ms; /* since when a result is missing, or 0 */
     unsigned vm_count;   /* at the last start of the child */
-    json_t *sent;
+    json_t *sent, *sent_notes;
     uint64_t resend_ms;
     struct received nodes[KMR_GROUP_MAX]; /* as in group.members */
 };
@@ -300,15 +301,18 @@ static void send_survey(struct kmr_daemon *daemon, uint64_t now_ms)
 {
     struct kmr_host_survey *state = daemon->survey;
     json_auto_t *survey = make_survey(daemon, now_ms);
+    json_auto_t *notes = kmr_image_notes_collect(daemon);
     struct kmr_msg msg = { .type = KMR_MSG_TASK_REPLY };
     json_auto_t *message = NULL;
     g_autofree char *text = NULL;
 
-    if (now_ms < state->resend_ms && json_equal(survey, state->sent)) {
+    if (now_ms < state->resend_ms && json_equal(survey, state->sent) &&
+        json_equal(notes, state->sent_notes)) {
         return;
     }
     /* A kemarid that has just joined asks for the others' surveys. */
-    message = json_pack("{s:O, s:b}", "survey", survey, "first", !state->sent);
+    message = json_pack("{s:O, s:O, s:b}", "survey", survey, "notes", notes,
+                        "first", !state->sent);
     text = json_dumps(message, JSON_COMPACT);
     if (text) {
         kmr_text_set(msg.id, sizeof(msg.id), SURVEY_ID);
@@ -318,6 +322,8 @@ static void send_survey(struct kmr_daemon *daemon, uint64_t now_ms)
     }
     json_decref(state->sent);
     state->sent = json_incref(survey);
+    json_decref(state->sent_notes);
+    state->sent_notes = json_incref(notes);
     state->resend_ms = now_ms + INTERVAL_MS;
 }
 
@@ -352,8 +358,10 @@ void kmr_host_survey_stop(struct kmr_daemon *daemon)
     kmr_child_cancel(state->child);
     json_decref(state->inspected);
     json_decref(state->sent);
+    json_decref(state->sent_notes);
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         json_decref(state->nodes[i].survey);
+        json_decref(state->nodes[i].notes);
     }
 }
 
@@ -409,8 +417,10 @@ bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
         daemon->survey->resend_ms = 0;
     }
     json_decref(last->survey);
+    json_decref(last->notes);
     *last = (struct received){
         .survey = json_incref(json_object_get(message, "survey")),
+        .notes = json_incref(json_object_get(message, "notes")),
         .nodeid = node->nodeid,
         .time_ms = kmr_now_ms(),
         .pause = last->nodeid == node->nodeid ? last->pause
@@ -431,4 +441,18 @@ json_t *kmr_host_survey_get(const struct kmr_daemon *daemon,
                    kmr_now_ms() < last->time_ms + VALID_MS
                ? last->survey
                : NULL;
+}
+
+json_t *kmr_host_survey_note(const struct kmr_daemon *daemon, const char *node,
+                             const char *vm)
+{
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_member *member = &daemon->group.members[i];
+
+        if (strcmp(member->name, node) == 0 &&
+            kmr_host_survey_get(daemon, member)) {
+            return json_object_get(daemon->survey->nodes[i].notes, vm);
+        }
+    }
+    return NULL;
 }

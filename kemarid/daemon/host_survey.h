@@ -31,4 +31,8 @@ bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
 json_t *kmr_host_survey_get(const struct kmr_daemon *daemon,
                             const struct kmr_member *node);
 
+/* Returns the note of `node` about `vm` (image_notes.h) likewise, or NULL. */
+json_t *kmr_host_survey_note(const struct kmr_daemon *daemon, const char *node,
+                             const char *vm);
+
 #endif

@@ -24,6 +24,7 @@
 #include "core/replica.h"
 #include "core/text.h"
 #include "daemon/domain_config.h"
+#include "daemon/image_rescue.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
 #include "hypervisor/xmltree.h"
@@ -38,6 +39,7 @@ struct kmr_local_replica {
     char *live_xml;            /* for the next store request, or NULL */
     char *sizes;               /* see kmr_local_replica_sizes() */
     char *in_use;              /* see kmr_local_replica_in_use() */
+    json_t *findings;          /* see kmr_local_replica_findings() */
     uint64_t opened, previous; /* see kmr_local_replica_take_bitmap() */
     struct kmr_job *bitmap;    /* opens the file for the QEMU `opened` */
     struct {
@@ -152,6 +154,11 @@ const char *kmr_local_replica_in_use(const struct kmr_vm *vm)
     return vm->replica->in_use;
 }
 
+json_t *kmr_local_replica_findings(const struct kmr_vm *vm)
+{
+    return vm->replica->findings;
+}
+
 static void call_if_idle(struct kmr_vm *vm)
 {
     for (size_t i = 0; i < KMR_REPLICA_WAITER_COUNT; i++) {
@@ -223,6 +230,13 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
     g_free(replica->in_use);
     replica->in_use =
         g_strdup(json_string_value(json_object_get(reply, "in_use")));
+    json_decref(replica->findings);
+    replica->findings = json_incref(json_object_get(reply, "findings"));
+    if (json_object_get(reply, "former")) {
+        qb_log(LOG_NOTICE, "pair %s: its replica was last called %s",
+               vm->pair.vm, kmr_json_string(reply, "former"));
+        kmr_mismatch_follow(vm, kmr_json_string(reply, "former"));
+    }
     /* The known mismatches refer to the old data. */
     if (op == KMR_STORE_ACCEPT && event.replica.ok &&
         starts_over(&vm->pair.disks.replica, meta)) {
@@ -282,6 +296,11 @@ static void start_store(void *data)
     json_auto_t *json = NULL;
     int err;
 
+    /* The final stamps must be those of the saved images. */
+    if (request->op == KMR_STORE_CLOSE &&
+        kmr_image_rescue_start(vm, start_store)) {
+        return;
+    }
     /* Leave three quarters of the child process slots for other work. */
     if (vm->daemon->store_children >= KMR_CHILD_MAX / 4) {
         kmr_timer_start(&vm->replica->store_timer, STORE_RETRY_MS, start_store,
@@ -335,5 +354,6 @@ void kmr_local_replica_detach(struct kmr_vm *vm)
     g_free(vm->replica->live_xml);
     g_free(vm->replica->sizes);
     g_free(vm->replica->in_use);
+    json_decref(vm->replica->findings);
     g_clear_pointer(&vm->replica, g_free);
 }

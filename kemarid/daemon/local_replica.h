@@ -14,6 +14,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <jansson.h>
+
 #include "daemon/vm.h"
 
 typedef void (*kmr_local_replica_cb)(struct kmr_vm *vm, void *user);
@@ -63,6 +65,12 @@ const char *kmr_local_replica_xml(const struct kmr_vm *vm);
  * inspection, or NULL. The VM owns the string.
  */
 const char *kmr_local_replica_in_use(const struct kmr_vm *vm);
+
+/*
+ * Returns the array of struct kmr_info_image from the last inspection, or NULL.
+ * The VM owns it.
+ */
+json_t *kmr_local_replica_findings(const struct kmr_vm *vm);
 
 /* Removes the disk `target`, if there is one, from that XML. */
 void kmr_local_replica_omit_disk(struct kmr_vm *vm, const char *target);

@@ -39,6 +39,7 @@
 #include "daemon/client_request.h"
 #include "daemon/cluster_task.h"
 #include "daemon/dbus_policy.h"
+#include "daemon/definition_watch.h"
 #include "daemon/dispatch.h"
 #include "daemon/frame_relay.h"
 #include "daemon/hardware_report.h"
@@ -232,6 +233,7 @@ static int start(struct kmr_daemon *daemon)
     kmr_host_health_start(daemon);
     kmr_probe_ports_start(daemon);
     kmr_host_survey_start(daemon);
+    kmr_definition_watch_start(daemon);
     kmr_network_watch_start(daemon);
     kmr_overdue_fencing_start(daemon);
     kmr_dbus_policy_start(daemon);
@@ -286,6 +288,7 @@ static void stop(struct kmr_daemon *daemon)
     }
     kmr_storage_watch_stop(daemon);
     kmr_host_health_stop(daemon);
+    kmr_definition_watch_stop(daemon);
     kmr_host_survey_stop(daemon);
     kmr_memory_watch_stop(daemon);
     kmr_probe_ports_stop(daemon);

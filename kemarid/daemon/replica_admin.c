@@ -24,6 +24,7 @@
 #include "core/replica.h"
 #include "daemon/audit_log.h"
 #include "daemon/broadcast.h"
+#include "daemon/image_report.h"
 #include "daemon/local_replica.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
@@ -117,6 +118,37 @@ static bool is_silent(const struct kmr_pair *pair, const struct entry *entry)
 }
 
 /*
+ * Returns true if the known cause of a change describes the replica best. A
+ * move of a disk leaves each unused host with an empty image, and a stale one
+ * that the definition no longer names. That is nothing to report.
+ */
+static bool has_explanation(const struct kmr_pair *pair,
+                            const struct entry *entry)
+{
+    const struct kmr_replica *replica = entry->replica;
+
+    if (replica->change == KMR_REPLICA_REDEFINED) {
+        return kmr_record_is_current(&pair->consensus.record, entry->node);
+    }
+    return replica->change != KMR_REPLICA_UNEXPLAINED;
+}
+
+/* Returns the findings that matter for the choice of a replica, in `pool`. */
+static struct kmr_info_image **findings_of(GPtrArray *pool,
+                                           const struct kmr_vm *vm,
+                                           const struct entry *entry)
+{
+    const struct kmr_replica *replica = entry->replica;
+
+    if (replica->meta.open || replica->change == KMR_REPLICA_HALF_RESTORED ||
+        ((replica->empty || replica->change == KMR_REPLICA_REDEFINED) &&
+         !kmr_record_is_current(&vm->pair.consensus.record, entry->node))) {
+        return NULL;
+    }
+    return kmr_image_report_findings(pool, vm, entry->node);
+}
+
+/*
  * Completes the sentence "the replica on NODE ...". The text is normally the
  * replica's relation to the owner's. But KMR_RELATION_EARLIER includes the same
  * version, so it is refined:
@@ -146,6 +178,9 @@ static const char *state_text(const struct kmr_pair *pair,
                    ? "is in use, and another process wrote to it"
                    : "is in use";
     }
+    if (has_explanation(pair, entry)) {
+        return kmr_replica_change_text(replica->change);
+    }
     if (record->data.vm == 0) { /* No committed version exists yet. */
         relation = kmr_replica_compare(&replica->meta, replica);
         if (relation == KMR_RELATION_EARLIER && !replica->meta.outdated) {
@@ -165,9 +200,11 @@ static const char *state_text(const struct kmr_pair *pair,
 }
 
 /* Returns one line about the replica. Free it with g_free(). */
-static char *describe(const struct kmr_pair *pair, const struct entry *entry)
+static char *describe(const struct kmr_pair *pair, const struct entry *entry,
+                      struct kmr_info_image **findings)
 {
     const struct kmr_replica *replica = entry->replica;
+    const char *detail = NULL;
     g_autoptr(GDateTime) time = g_date_time_new_from_unix_local(
         (gint64)MIN(replica->written_s, UINT32_MAX));
     g_autofree char *when = g_date_time_format(time, "%F %T");
@@ -175,8 +212,14 @@ static char *describe(const struct kmr_pair *pair, const struct entry *entry)
 
     g_string_printf(text, "the replica on %s %s", entry->node,
                     state_text(pair, entry));
+    KMR_INFO_EACH(image, findings) {
+        if (strcmp(image->finding, "written") != 0) {
+            detail = image->text;
+            g_string_append_printf(text, " (%s)", detail);
+        }
+    }
     /* The states from EXTENDED on have details, which only their node knows. */
-    if (replica == &pair->disks.replica &&
+    if (!detail && replica == &pair->disks.replica && pair->disks.problem[0] &&
         replica->images >= KMR_IMAGES_EXTENDED) {
         /* What helps depends on the other replicas, so the advice is cut. */
         const char *problem = pair->disks.problem;
@@ -253,6 +296,48 @@ static void add_choice(GPtrArray *pool, struct kmr_info_replica *info,
     KMR_INFO_APPEND(pool, info->choices, text);
 }
 
+/* Returns true if a current replica would boot with its former definition. */
+static bool has_way_back(const struct kmr_pair *pair)
+{
+    struct entry entry;
+
+    for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
+        if (entry_at(pair, i, &entry) &&
+            entry.replica->change == KMR_REPLICA_REDEFINED &&
+            kmr_record_is_current(&pair->consensus.record, entry.node)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Offers no command that would take another disk for the replica's own. */
+static void add_ways_back(GPtrArray *pool, const struct kmr_vm *vm,
+                          const struct entry *entry,
+                          struct kmr_info_replica *info)
+{
+    KMR_INFO_EACH(image, info->images) {
+        if (entry->replica->change == KMR_REPLICA_REDEFINED &&
+            strcmp(image->finding, "redefined") == 0) {
+            add_choice(
+                pool, info,
+                "to use it, give disk %s the source %s again: kemarictl edit %s",
+                image->disk, image->replica_path, vm->pair.vm);
+        } else if (strcmp(image->finding, "other") == 0 &&
+                   *image->replica_path) {
+            add_choice(
+                pool, info,
+                "to use it, make %s on %s lead to what is now %s, as by a name that does not change",
+                image->path, entry->node, image->replica_path);
+        } else if (strcmp(image->finding, "other") == 0 && info->kept) {
+            add_choice(
+                pool, info,
+                "only if that device is meant to replace it, overwrite all that it holds, on %s: kemarictl discard %s",
+                entry->node, vm->pair.vm);
+        }
+    }
+}
+
 /* Appends the commands that the operator could use on this replica. */
 static void add_choices(GPtrArray *pool, const struct kmr_vm *vm,
                         const struct entry *entry,
@@ -262,8 +347,12 @@ static void add_choices(GPtrArray *pool, const struct kmr_vm *vm,
     const struct kmr_replica *replica = entry->replica;
     const char *node = entry->node;
 
+    if (has_explanation(pair, entry) && !info->half_restored) {
+        add_ways_back(pool, vm, entry, info);
+        return;
+    }
     /*
-     * A choice exists in three cases:
+     * Otherwise a choice exists in three cases:
      * - The VM runs elsewhere, and this replica is kept.
      * - A QEMU uses this replica, and another process has written to it.
      * - The VM is down, and this replica was inspected (`stamp`) and has data.
@@ -273,10 +362,12 @@ static void add_choices(GPtrArray *pool, const struct kmr_vm *vm,
     if (is_kept(pair, entry)) {
         add_choice(pool, info, "to overwrite it, on %s: kemarictl discard %s",
                    node, pair->vm);
-        add_choice(pool, info,
-                   "to boot it instead, disable the resource; "
-                   "then on %s: kemarictl force-boot %s",
-                   node, pair->vm);
+        if (!info->half_restored) {
+            add_choice(pool, info,
+                       "to boot it instead, disable the resource; "
+                       "then on %s: kemarictl force-boot %s",
+                       node, pair->vm);
+        }
     } else if (replica->meta.open && replica->meta.tainted) {
         add_choice(pool, info,
                    "it cannot be a resync source; disable the resource, "
@@ -285,11 +376,20 @@ static void add_choices(GPtrArray *pool, const struct kmr_vm *vm,
                    pair->vm);
     } else if (!is_running(&pair->consensus.record) && replica->stamp != 0 &&
                !replica->empty && replica->images != KMR_IMAGES_UNUSABLE &&
-               !kmr_pair_unmanaged_node(pair) &&
+               !kmr_pair_unmanaged_node(pair) && !info->half_restored &&
+               !has_way_back(pair) &&
                (needs_choice(pair) || !kmr_replica_is_intact(replica))) {
         add_choice(pool, info, "to boot it, on %s: kemarictl force-boot %s",
                    node, pair->vm);
     }
+}
+
+/* Returns true if someone may have changed the replica's data on purpose. */
+static bool may_be_repaired(const struct kmr_replica *replica)
+{
+    return !replica->empty && replica->change != KMR_REPLICA_OTHER_DEVICE &&
+           replica->change != KMR_REPLICA_HALF_RESTORED &&
+           (replica->meta.tainted || replica->images == KMR_IMAGES_CHANGED);
 }
 
 void kmr_replica_admin_info(GPtrArray *pool, const struct kmr_vm *vm,
@@ -300,19 +400,21 @@ void kmr_replica_admin_info(GPtrArray *pool, const struct kmr_vm *vm,
     for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
         if (entry_at(&vm->pair, i, &entry)) {
             const struct kmr_replica *replica = entry.replica;
+            struct kmr_info_image **findings = findings_of(pool, vm, &entry);
             struct kmr_info_replica info = {
                 .node = entry.node,
                 .open = replica->meta.open,
                 .unusable = replica->images == KMR_IMAGES_UNUSABLE,
                 .intact = kmr_replica_is_intact(replica),
-                .changed =
-                    !replica->empty && (replica->meta.tainted ||
-                                        replica->images == KMR_IMAGES_CHANGED),
+                .changed = may_be_repaired(replica),
                 .empty = replica->empty && !replica->meta.open,
                 .diverged = has_diverged(&vm->pair, &entry),
                 .kept = is_kept(&vm->pair, &entry),
                 .written = replica->written_s,
-                .text = kmr_info_keep(pool, describe(&vm->pair, &entry)),
+                .text =
+                    kmr_info_keep(pool, describe(&vm->pair, &entry, findings)),
+                .half_restored = replica->change == KMR_REPLICA_HALF_RESTORED,
+                .images = findings,
             };
 
             add_choices(pool, vm, &entry, &info);
@@ -423,8 +525,10 @@ static void preview_force_boot(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_record *record = &pair->consensus.record;
+    const struct entry entry = { pair->node, &pair->disks.replica };
+    g_autoptr(GPtrArray) pool = g_ptr_array_new_with_free_func(g_free);
     g_autofree char *local =
-        describe(pair, &(struct entry){ pair->node, &pair->disks.replica });
+        describe(pair, &entry, findings_of(pool, vm, &entry));
     g_autoptr(GString) text = g_string_new("");
 
     if (!may_force_boot(vm, client)) {

@@ -174,6 +174,32 @@ void kmr_mismatch_keep_lost(struct kmr_vm *vm, bool changed)
     }
 }
 
+static void forget_parsed(struct kmr_vm *vm)
+{
+    if (vm) {
+        g_clear_pointer(&vm->mismatch->stored, json_decref);
+        vm->mismatch->refused = false;
+    }
+}
+
+void kmr_mismatch_follow(struct kmr_vm *vm, const char *former)
+{
+    GData **texts = &vm->daemon->file_texts;
+    g_autofree char *ours = g_strconcat(vm->pair.vm, ".mismatches", NULL);
+    g_autofree char *theirs = g_strconcat(former, ".mismatches", NULL);
+    char *our_text = g_strdup(g_datalist_get_data(texts, ours));
+    char *their_text = g_strdup(g_datalist_get_data(texts, theirs));
+
+    g_datalist_set_data_full(texts, ours, their_text,
+                             their_text ? g_free : NULL);
+    forget_parsed(vm);
+    /* Otherwise the former name keeps its text, which domrename may copy. */
+    if (our_text) {
+        g_datalist_set_data_full(texts, theirs, our_text, g_free);
+        forget_parsed(kmr_vm_lookup(vm->daemon, former, false));
+    }
+}
+
 void kmr_mismatch_store(struct kmr_vm *vm, json_t *list)
 {
     vm->pair.demand.mismatched |= json_array_size(list) > 0;

@@ -36,6 +36,9 @@ void kmr_mismatch_reset(struct kmr_vm *vm);
  */
 void kmr_mismatch_keep_lost(struct kmr_vm *vm, bool changed);
 
+/* Takes the list of the VM `former`, whose file the store has swapped. */
+void kmr_mismatch_follow(struct kmr_vm *vm, const char *former);
+
 /* Saves the engine's `list`, and adds a reference. A non-array is ignored. */
 void kmr_mismatch_store(struct kmr_vm *vm, json_t *list);
 

@@ -13,6 +13,7 @@
 #include "common/loop.h"
 #include "core/disks.h"
 #include "daemon/base_digest.h"
+#include "daemon/image_rescue.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "state/replicajson.h"
@@ -265,6 +266,20 @@ static bool take_new_digests(struct kmr_vm *vm)
     return vm->replica_watch->digest_serial != before;
 }
 
+/* Keeps the guest's data alive if an open image has left its path. */
+static void guard_data(struct kmr_vm *vm, const struct image *image,
+                       struct kmr_imagestat status)
+{
+    if (!vm->replica_watch->instance || image->base || image->id == 0) {
+        return;
+    }
+    if (status.id == image->id) {
+        kmr_image_rescue_release(vm, image->id);
+    } else {
+        kmr_image_rescue_hold(vm, image->name, image->path, image->id);
+    }
+}
+
 /*
  * Compares each path's identity and timestamp with the recorded ones.
  * `unstarted` means that QEMU cannot have written yet, so any change is
@@ -283,6 +298,7 @@ static void check_paths(struct kmr_vm *vm, bool unstarted)
         watch_writers(vm, image);
         status = kmr_filepoll_status(image->poll);
         bytes += status.bytes;
+        guard_data(vm, image, status);
         if (image->base && status.id != 0 && !status.device &&
             base_is_right(vm, image, status) && vm->replica_watch->instance &&
             !unstarted) {

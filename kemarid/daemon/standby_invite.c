@@ -20,6 +20,7 @@
 #include "core/text.h"
 #include "core/wire.h"
 #include "daemon/broadcast.h"
+#include "daemon/definition_watch.h"
 #include "daemon/local_replica.h"
 #include "daemon/network_watch.h"
 #include "daemon/qemu_binary.h"
@@ -112,7 +113,8 @@ static void send_invitation(struct kmr_vm *vm, void *unused)
                msg->id) != 0) {
         return; /* The invitation was withdrawn in the meantime. */
     }
-    if (!kmr_replica_watch_has_disks(vm, vm->invite->live, reason)) {
+    if (!kmr_replica_watch_has_disks(vm, vm->invite->live, reason) ||
+        kmr_definition_watch_misleads_standby(vm, reason)) {
         refuse(vm, reason);
         return;
     }

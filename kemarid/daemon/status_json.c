@@ -27,6 +27,7 @@
 #include "core/wire.h"
 #include "daemon/disk_report.h"
 #include "daemon/host_survey.h"
+#include "daemon/image_report.h"
 #include "daemon/read_only_watch.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
@@ -514,6 +515,7 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
             struct kmr_info_pair pair = pair_info(status->pool, daemon->vms[i]);
 
             kmr_read_only_watch_info(status->pool, daemon->vms[i], &pair);
+            kmr_image_report_info(status->pool, daemon->vms[i], &pair);
             if (!pair.primary.present && !pair.standby.present) {
                 show_blocked_boot(status->pool, daemon->vms[i], &pair);
                 show_stuck_qemu(daemon->vms[i], &pair);

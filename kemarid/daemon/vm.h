@@ -75,6 +75,7 @@ struct kmr_vm {
     struct kmr_engine_driver *engine;
     struct kmr_frame_relay *relay;
     struct kmr_guest_watch *guest;
+    struct kmr_image_rescue *rescue;
     struct kmr_local_replica *replica;
     struct kmr_replica_watch *replica_watch;
     struct kmr_memory_keeper *keeper;

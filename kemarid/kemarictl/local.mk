@@ -28,12 +28,15 @@ kemarictl_SOURCES = \
 	%D%/disk/chain.c %D%/disk/chain.h \
 	%D%/disk/digest.c %D%/disk/digest.h \
 	%D%/disk/disk_copy.c %D%/disk/disk_copy.h \
+	%D%/disk/image_rescue.c %D%/disk/image_rescue.h \
 	%D%/disk/image_size.c %D%/disk/image_size.h \
 	%D%/disk/image_tool.c %D%/disk/image_tool.h \
 	%D%/disk/lvm.c %D%/disk/lvm.h \
 	%D%/disk/nvram_file.c %D%/disk/nvram_file.h \
 	%D%/disk/rbd_source.c %D%/disk/rbd_source.h \
+	%D%/disk/replica_history.c %D%/disk/replica_history.h \
 	%D%/disk/replica_images.c %D%/disk/replica_images.h \
+	%D%/disk/replica_inspect.c %D%/disk/replica_inspect.h \
 	%D%/disk/reservation.c %D%/disk/reservation.h \
 	%D%/disk/restore_image.c %D%/disk/restore_image.h \
 	%D%/disk/sandbox.c %D%/disk/sandbox.h \
@@ -230,6 +233,7 @@ kemarictl_SOURCES = \
 	%D%/helper/prepare_boot.c \
 	%D%/helper/prepare_tpm.c %D%/helper/prepare_tpm.h \
 	%D%/helper/qualify.c %D%/helper/qualify.h \
+	%D%/helper/redefined.c \
 	%D%/helper/replica_store.c \
 	%D%/helper/request_fencing.c \
 	%D%/helper/requests.c \

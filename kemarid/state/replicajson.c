@@ -77,8 +77,8 @@ struct kmr_metadata kmr_metadata_from_json(const json_t *json)
 json_t *kmr_replica_to_json(const struct kmr_replica *from)
 {
     json_t *json =
-        json_pack("{s:o, s:i}", "meta", kmr_metadata_to_json(&from->meta),
-                  "images", (int)from->images);
+        json_pack("{s:o, s:i, s:i}", "meta", kmr_metadata_to_json(&from->meta),
+                  "images", (int)from->images, "change", (int)from->change);
 
     KMR_REPLICA_FIELDS(PUT_NUMBER, PUT_FLAG)
     return json;
@@ -87,11 +87,15 @@ json_t *kmr_replica_to_json(const struct kmr_replica *from)
 struct kmr_replica kmr_replica_from_json(const json_t *json)
 {
     json_int_t images = json_integer_value(json_object_get(json, "images"));
+    json_int_t change = json_integer_value(json_object_get(json, "change"));
     struct kmr_replica to = {
         .meta = kmr_metadata_from_json(json_object_get(json, "meta")),
         .images = images >= 0 && images < KMR_IMAGES_COUNT
                       ? (uint8_t)images
                       : KMR_IMAGES_UNUSABLE,
+        .change = change >= 0 && change < KMR_REPLICA_CHANGE_COUNT
+                      ? (uint8_t)change
+                      : KMR_REPLICA_UNEXPLAINED,
     };
 
     KMR_REPLICA_FIELDS(GET_NUMBER, GET_FLAG)

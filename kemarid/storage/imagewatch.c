@@ -96,6 +96,29 @@ struct kmr_imagestat kmr_imagewatch_stat(const char *path)
     return image;
 }
 
+char *kmr_imagewatch_identity(const char *path)
+{
+    struct kmr_shareddisk disk = { 0 };
+    struct statx status = { 0 };
+    g_autoptr(GDateTime) birth = NULL;
+    g_autofree char *when = NULL;
+
+    if (stat_cached(AT_FDCWD, path, &status) != 0) {
+        return g_strdup("");
+    }
+    if (S_ISBLK(status.stx_mode)) {
+        kmr_shareddisk_find_by_number(status.stx_rdev_major,
+                                      status.stx_rdev_minor, NULL, &disk);
+        return g_strconcat("the device ", disk.id[0] ? disk.id : path, NULL);
+    }
+    /* A new file often gets the inode number of a deleted one. */
+    if (status.stx_mask & STATX_BTIME) {
+        birth = g_date_time_new_from_unix_utc(status.stx_btime.tv_sec);
+    }
+    when = birth ? g_date_time_format(birth, " of %F %T UTC") : g_strdup("");
+    return g_strdup_printf("inode %llu%s", status.stx_ino, when);
+}
+
 static uint64_t inode_key(int fd, const char *path)
 {
     struct statx status = { 0 };

@@ -29,6 +29,12 @@ struct kmr_imagestat {
 /* Identifies the image at `path`. On failure, returns zeroes and sets errno. */
 struct kmr_imagestat kmr_imagewatch_stat(const char *path);
 
+/*
+ * Says for people which image `path` leads to, such as "the device naa.5000",
+ * or "" if there is none. Free the result with g_free().
+ */
+char *kmr_imagewatch_identity(const char *path);
+
 struct kmr_imagewatch;
 
 /*

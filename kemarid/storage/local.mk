@@ -5,6 +5,7 @@ kemarid_storage_libkmrstorage_a_CFLAGS = $(AM_CFLAGS)
 kemarid_storage_libkmrstorage_a_SOURCES = \
 	kemarid/storage/filepoll.c kemarid/storage/filepoll.h \
 	kemarid/storage/image.c kemarid/storage/image.h \
+	kemarid/storage/image_hold.c kemarid/storage/image_hold.h \
 	kemarid/storage/imagewatch.c kemarid/storage/imagewatch.h \
 	kemarid/storage/nbdprobe.c kemarid/storage/nbdprobe.h \
 	kemarid/storage/pathprobe.c kemarid/storage/pathprobe.h \

@@ -7,12 +7,13 @@ import json
 import os
 import shutil
 import struct
+import subprocess
 import time
 from pathlib import Path
 
 import pytest
 
-from kmrtest.component import STATE_DIRECTORY, kemarictl, mount_tmpfs
+from kmrtest.component import STATE_DIRECTORY, cases, kemarictl, mount_tmpfs
 
 pytestmark = [pytest.mark.quick, pytest.mark.parallel]
 
@@ -21,13 +22,16 @@ XML, NVRAM, A, B, C = (Path("/run", name) for name in (
 METADATA = STATE_DIRECTORY / "vm.replica"
 INTACT, ADDED, EXTENDED, EMPTIED, CHANGED, UNUSABLE = range(1, 7)
 MIB = 1 << 20
+UNEXPLAINED, OTHER_DEVICE, REDEFINED, HALF_RESTORED = range(4)
+UUID = "0b5c1f5e-7a53-4a3c-9d0e-1f2a3b4c5d6e"
 
 
 def define(**images):
     disks = "".join(f"<disk type='file'><source file='{path}'/>"
                     f"<target dev='{target}'/></disk>"
                     for target, path in images.items())
-    XML.write_text("<domain type='kvm'><name>vm</name><memory>65536</memory>"
+    XML.write_text(f"<domain type='kvm'><name>vm</name><uuid>{UUID}</uuid>"
+                   "<memory>65536</memory>"
                    f"<os><type>hvm</type><nvram>{NVRAM}</nvram></os>"
                    f"<devices>{disks}</devices></domain>")
 
@@ -286,3 +290,181 @@ def test_read_error_is_not_lost_metadata():
     assert "Input/output error" in kemarictl(
         "replica", "vm", status=1,
         input=json.dumps({"op": "inspect", "config": str(XML)}))
+
+
+# ---- Another image ----
+
+def test_written_image_is_still_the_replica():
+    stop_guest()
+    write(B)
+    reply = store()
+    assert reply["replica"]["change"] == UNEXPLAINED
+    assert [(each["disk"], each["finding"])
+            for each in reply["findings"]] == [("vdb", "written")]
+
+
+@cases("end", stopped=close, lost_its_path=None)
+def test_other_file_is_named_with_the_way_back(end):
+    run_guest()
+    inode = A.stat().st_ino
+    if end:
+        end()
+    A.rename(C)
+    shutil.copy(C, A)
+    finding, = (store() if end else close())["findings"]
+    assert finding["finding"] == "other"
+    assert f"inode {inode}" in finding["replica_identity"]
+    assert f"inode {A.stat().st_ino}" in finding["identity"]
+    assert finding["replica_path"] == str(C)
+    write(C)
+    assert not store()["findings"][0]["replica_path"]
+
+
+@cases("prepare, state", old_data=(write, CHANGED),
+       empty=(os.stat, EMPTIED), deleted=(os.unlink, UNUSABLE))
+def test_older_definition_names_the_intact_image(prepare, state):
+    stop_guest()
+    prepare(C)
+    define(vda=C, vdb=B)
+    reply = store()
+    assert reply["replica"]["images"] == state
+    assert reply["replica"]["change"] == REDEFINED
+    finding, = reply["findings"]
+    assert (finding["finding"], finding["path"], finding["replica_path"]) == (
+        "redefined", str(C), str(A))
+    define(vda=A, vdb=B)
+    assert images() == INTACT
+
+
+# ---- Another name ----
+
+def leave_history(name, **meta):
+    """Leaves what a guest of that name has left, and returns its file."""
+    vm = store()["replica"]["defined_vm"]
+    stop_guest()
+    stored = json.loads(METADATA.read_text())
+    stored["meta"] |= {"vm": vm, **meta}
+    METADATA.write_text(json.dumps(stored))
+    return METADATA.rename(METADATA.with_stem(name))
+
+
+def test_history_follows_uuid_and_images():
+    former = leave_history("old", serial="7")
+    former.with_suffix(".mismatches").write_text("{}")
+    A.rename(C)
+    define(vda=C)
+    reply = store()
+    assert reply["former"] == "old"
+    assert reply["replica"]["meta"]["serial"] == "7"
+    assert reply["replica"]["images"] == INTACT
+    assert not former.exists()
+    assert METADATA.with_suffix(".mismatches").exists()
+
+
+def test_swapped_names_swap_their_histories():
+    former = leave_history("old", serial="7")
+    other = json.dumps({"format": 1, "meta": {"vm": "1"}, "images": {}})
+    METADATA.write_text(other)
+    assert store()["replica"]["meta"]["serial"] == "7"
+    assert former.read_text() == other
+
+
+def test_history_of_other_images_stays():
+    former = leave_history("old")
+    define(vda=C)
+    assert store()["replica"]["meta"]["vm"] == "0"
+    assert former.exists()
+
+
+def test_history_in_use_stays():
+    former = leave_history("old", open=True)
+    assert "in use by the VM old" in store()["why"]
+    assert former.exists()
+
+
+@cases("outdated", stale=True, current=False)
+def test_new_uuid_inherits_only_that_a_replica_is_stale(outdated):
+    former = leave_history("old", vm="1", outdated=outdated)
+    assert store()["replica"]["meta"]["outdated"] == outdated
+    assert former.exists()
+
+
+# ---- A restore ----
+
+def interrupt_restore(whole):
+    """Returns the process of a restore that has written to the first disk."""
+    stop_guest()
+    process = subprocess.Popen(["cat"], stdin=subprocess.PIPE)
+    start = Path(f"/proc/{process.pid}/stat").read_text().split()[21]
+    METADATA.write_text(json.dumps(json.loads(METADATA.read_text()) | {
+        "restore": {"pid": process.pid, "start": f"{int(start):x}",
+                    "whole": whole}}))
+    write(A)
+    return process
+
+
+@cases("whole", all_disks=True, one_disk=False)
+def test_half_restored_replica_only_takes_a_resync(whole):
+    with interrupt_restore(whole):
+        found = store()["replica"]
+        assert found["change"] == HALF_RESTORED
+        assert found["meta"]["discarded"] == "0"
+        write(B)
+    found = store()["replica"]
+    assert found["change"] == HALF_RESTORED
+    assert (found["meta"]["discarded"] == fingerprint()) == whole
+    assert "restore" in accept()["why"]
+    assert store("accept", fingerprint=fingerprint(), meta={
+        "instance": "1", "open": True, "outdated": True})["done"]
+    assert close()["replica"]["change"] == UNEXPLAINED
+
+
+def test_repair_after_a_restore_is_not_given_up():
+    interrupt_restore(True).communicate()
+    assert store()["replica"]["meta"]["discarded"] != "0"
+    write(A)
+    found = store()["replica"]
+    assert (found["images"], found["change"]) == (CHANGED, UNEXPLAINED)
+    assert found["meta"]["discarded"] == "0"
+
+
+# ---- A deleted image ----
+
+def rescue(file, **options):
+    return kemarictl("replica", "vm", **options, input=json.dumps({
+        "op": "rescue", "disk": "vda",
+        "from": f"/proc/{os.getpid()}/fd/{file.fileno()}"}))
+
+
+def test_deleted_image_is_saved_with_its_holes():
+    run_guest()
+    write(A, b"last", MIB)
+    os.chown(A, 1, 2)
+    with open(A, "rb") as file:
+        A.unlink()
+        assert rescue(file) == str(A)
+        assert A.read_bytes() == file.read()
+    assert (A.stat().st_uid, A.stat().st_gid) == (1, 2)
+    assert A.stat().st_blocks * 512 < MIB
+    assert close()["replica"]["images"] == INTACT
+
+
+def test_rescue_replaces_no_file():
+    run_guest()
+    with open(A, "rb") as file:
+        write(C, b"other")
+        C.rename(A)
+        saved = Path(rescue(file))
+    assert A.read_bytes().startswith(b"other")
+    assert close()["findings"][0]["replica_path"] == str(saved)
+    saved.rename(A)
+    assert images() == INTACT
+
+
+def test_rescue_without_space_leaves_nothing():
+    run_guest()
+    write(A, b"x" * 2 * MIB)
+    with open(A, "rb") as file:
+        A.unlink()
+        assert "No space" in rescue(file, status=1)
+    assert list(A.parent.iterdir()) == [C]

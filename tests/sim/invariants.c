@@ -25,13 +25,21 @@ static uint64_t hash(uint64_t state, const void *data, size_t len)
     return state;
 }
 
+/* Hashes the number in "node1", which a renamed host keeps as "host1". */
+static uint64_t hash_node(uint64_t state, const char *node)
+{
+    const char *number = node + strcspn(node, "0123456789");
+
+    return hash(state, number, strlen(number) + 1);
+}
+
 static uint64_t hash_inst(uint64_t state, const struct kmr_inst *inst)
 {
     if (inst->id[0] == '\0') {
         return hash(state, "-", 1);
     }
     state = hash(state, inst->id, strlen(inst->id));
-    state = hash(state, inst->node, strlen(inst->node));
+    state = hash_node(state, inst->node);
     state = hash(state, &inst->boot, sizeof(inst->boot));
     return hash(state, &inst->until, sizeof(inst->until));
 }
@@ -52,8 +60,7 @@ static uint64_t hash_record(const struct kmr_record *record)
         state = hash_inst(state, &record->earlier[i]);
     }
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
-        state = hash(state, record->voters[i].node,
-                     strlen(record->voters[i].node) + 1);
+        state = hash_node(state, record->voters[i].node);
         state =
             hash(state, record->voters[i].id, strlen(record->voters[i].id) + 1);
     }

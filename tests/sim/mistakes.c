@@ -160,6 +160,11 @@ static const char *damage_closed_image(struct sim *sim, unsigned n)
     switch (sim_rng_below(sim, 6)) {
     case 0:
         overwrite_image(sim, n, &replica->backup);
+        /* A further random draw would change the runs of the kept seeds. */
+        if (sim->seed % 5 == 0) {
+            sim_replica_interrupt_restore(replica);
+            return "interrupts a restore";
+        }
         return "restores the image";
     case 1:
         overwrite_image(sim, n, NULL);
@@ -249,6 +254,35 @@ static bool is_certain(const struct sim_node *node)
                    node->pair.consensus.record.data.min_epoch)));
 }
 
+static bool stores_are_idle(const struct sim *sim)
+{
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        if (sim->node[n].replica.due_ms != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void await_stores(struct sim *sim)
+{
+    for (unsigned i = 0; i < 100 && !stores_are_idle(sim); i++) {
+        sim_scheduler_run(sim, 100);
+    }
+}
+
+/* The operator first tries to force the boot, which must be refused. */
+static void finish_restore(struct sim *sim, unsigned n)
+{
+    if (sim->node[n].pair.disks.replica.change == KMR_REPLICA_HALF_RESTORED) {
+        sim_daemon_event(sim, n, KMR_EVENT_FORCE_BOOT);
+        await_stores(sim);
+        sim->node[n].replica.store.half_restored = 0;
+        notify_daemon(sim, n);
+        await_stores(sim);
+    }
+}
+
 /* Forces a boot if the replicas or a lost voter block it on every node. */
 static void answer_boot(struct sim *sim)
 {
@@ -280,6 +314,7 @@ static void answer_boot(struct sim *sim)
     if (!lost && (all || current)) {
         sim_world_fail(sim, "invariant 17: a current replica does not boot");
     }
+    finish_restore(sim, best);
     sim_trace_log(sim, "%s: the operator forces the boot",
                   sim->node[best].name);
     sim->data.questions++;
@@ -301,16 +336,6 @@ static void answer_boot(struct sim *sim)
     sim_daemon_step(sim, best, &event);
 }
 
-static bool stores_are_idle(const struct sim *sim)
-{
-    for (unsigned n = 0; n < sim->nodes; n++) {
-        if (sim->node[n].replica.due_ms != 0) {
-            return false;
-        }
-    }
-    return true;
-}
-
 void sim_mistakes_resolve(struct sim *sim)
 {
     for (unsigned n = 0; n < sim->nodes; n++) {
@@ -319,9 +344,7 @@ void sim_mistakes_resolve(struct sim *sim)
         }
     }
     sim_scheduler_run(sim, 2000);
-    for (unsigned i = 0; i < 100 && !stores_are_idle(sim); i++) {
-        sim_scheduler_run(sim, 100);
-    }
+    await_stores(sim);
     if (runs_nowhere(sim)) {
         answer_boot(sim);
         return;

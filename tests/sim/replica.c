@@ -45,6 +45,17 @@ void sim_replica_init(struct sim *sim)
 
 /* ---- The store ---- */
 
+static uint64_t stamp_of(const struct sim_image *image)
+{
+    return (uint64_t)image->inode << 32 | image->mtime;
+}
+
+void sim_replica_interrupt_restore(struct sim_replica *replica)
+{
+    replica->store.half_restored = stamp_of(&replica->image);
+    replica->image.consent = true;
+}
+
 /* QEMU's own writes leave `mtime` alone here, so closing needs no new stamp. */
 static struct kmr_replica inspect(const struct sim *sim,
                                   const struct sim_replica *replica)
@@ -65,11 +76,16 @@ static struct kmr_replica inspect(const struct sim *sim,
     }
     found.has_disks = true;
     found.empty = image->empty;
-    found.stamp = (uint64_t)image->inode << 32 | image->mtime;
+    found.stamp = stamp_of(image);
     if (store->inode == 0) {
         found.images = image->empty ? KMR_IMAGES_ADDED : KMR_IMAGES_EXTENDED;
     } else if (store->inode != image->inode || store->mtime != image->mtime) {
         found.images = image->empty ? KMR_IMAGES_EMPTIED : KMR_IMAGES_CHANGED;
+    }
+    if (store->half_restored == found.stamp) {
+        found.images = KMR_IMAGES_CHANGED;
+        found.change = KMR_REPLICA_HALF_RESTORED;
+        found.meta.discarded = kmr_replica_fingerprint(&found);
     }
     return found;
 }
@@ -105,8 +121,14 @@ static bool execute_request(struct sim *sim, unsigned n)
         kmr_replica_fingerprint(&found) != request->fingerprint) {
         return false;
     }
-    replica->store = (struct sim_store){ request->meta, replica->image.inode,
-                                         replica->image.mtime };
+    /* The real store refuses this too, but the core must not rely on that. */
+    if (found.change == KMR_REPLICA_HALF_RESTORED && !request->meta.outdated) {
+        sim_world_fail(sim, "invariant 16: %s accepts half restored disks",
+                       sim->node[n].name);
+    }
+    replica->store = (struct sim_store){ .meta = request->meta,
+                                         .inode = replica->image.inode,
+                                         .mtime = replica->image.mtime };
     return true;
 }
 

@@ -34,6 +34,7 @@ struct sim_image {
 struct sim_store {
     struct kmr_metadata meta;
     uint32_t inode, mtime;
+    uint64_t half_restored; /* the stamp that a restore has left, or 0 */
 };
 
 struct sim_replica {
@@ -64,6 +65,9 @@ uint16_t sim_replica_new_state(struct sim *sim, uint16_t parent);
 
 /* Returns true if `state` contains all data of `part`. */
 bool sim_replica_contains(const struct sim *sim, uint16_t state, uint16_t part);
+
+/* Marks the present image as what a restore, with its consent, has left. */
+void sim_replica_interrupt_restore(struct sim_replica *replica);
 
 /* Begins the pair's store request. */
 void sim_replica_submit(struct sim *sim, unsigned n);

@@ -470,6 +470,104 @@ static void test_later_override_wins(void **state)
     assert_int_equal(voters(1), 2);
 }
 
+static void stop_everywhere(void)
+{
+    scenario_event(0, KMR_EVENT_POWEROFF);
+    scenario_run(1000);
+    for (unsigned n = 0; n < sim.nodes; n++) {
+        scenario_event(n, KMR_EVENT_STOP);
+    }
+    scenario_run(5000);
+    assert_int_equal(scenario_pair(2)->consensus.record.mode, KMR_MODE_DOWN);
+}
+
+/* Powers all nodes off. In their files, the first `count` have other names. */
+static void rename_hosts(unsigned count)
+{
+    for (unsigned n = 0; n < sim.nodes; n++) {
+        scenario_power_off(n);
+    }
+    for (unsigned n = 0; n < sim.nodes; n++) {
+        struct kmr_record *record = &sim.node[n].disk.record;
+        char *names[] = { record->owner.node, record->standby.node,
+                          record->voters[0].node, record->voters[1].node,
+                          record->voters[2].node };
+
+        for (unsigned i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+            if (names[i][0] != '\0' && names[i][4] < (char)('1' + count)) {
+                memcpy(names[i], "host", 4);
+            }
+        }
+    }
+}
+
+static void test_renamed_hosts_keep_votes_and_replicas(void **state)
+{
+    (void)state;
+    for (unsigned count = 1; count <= 3; count++) {
+        protect_replicated(3);
+        stop_everywhere();
+        rename_hosts(count);
+        /* An absent name may still be that of the third node. */
+        scenario_power_on(0);
+        scenario_power_on(1);
+        scenario_run(10000);
+        assert_string_equal(scenario_pair(0)->consensus.record.owner.node,
+                            "host1");
+        scenario_power_on(2);
+        for (unsigned n = 0; n < 3; n++) {
+            scenario_event(n, KMR_EVENT_START);
+        }
+        scenario_run(10000);
+        assert_int_equal(kmr_pair_may_boot(scenario_pair(2)),
+                         KMR_BLOCKER_STALE);
+        scenario_event(0, KMR_EVENT_PROMOTE);
+        expect_phase(0, KMR_PHASE_PROTECTED);
+        assert_int_equal(voters(0), 3);
+    }
+}
+
+/* The owner may still run on a host of which one node is a clone. */
+static void test_rename_proves_no_qemu_dead(void **state)
+{
+    (void)state;
+    protect_replicated(3);
+    rename_hosts(3);
+    for (unsigned n = 0; n < 3; n++) {
+        scenario_power_on(n);
+    }
+    scenario_run(10000);
+    assert_memory_equal(scenario_pair(1)->consensus.record.owner.node, "host",
+                        4);
+}
+
+static void test_half_restored_replica_is_only_overwritten(void **state)
+{
+    struct sim_replica *replica = &sim.node[0].replica;
+
+    (void)state;
+    protect_replicated(3);
+    stop_everywhere();
+    replica->image.mtime++;
+    sim_replica_interrupt_restore(replica);
+    scenario_event(0, KMR_EVENT_START);
+    scenario_event(1, KMR_EVENT_START);
+    scenario_run(1000);
+    assert_int_equal(kmr_pair_may_boot(scenario_pair(0)), KMR_BLOCKER_CHANGED);
+    assert_non_null(
+        strstr(kmr_pair_force_refusal(scenario_pair(0)), "restore"));
+    scenario_event(0, KMR_EVENT_FORCE_BOOT);
+    scenario_run(1000);
+    /* This override gives up no replica, so only the restore has done that. */
+    scenario_step(1, &(struct kmr_event){ .type = KMR_EVENT_FORCE_BOOT,
+                                          .force_boot.keep_others = true });
+    sim.node[1].stale = false;
+    scenario_run(1000);
+    scenario_event(1, KMR_EVENT_PROMOTE);
+    expect_phase(1, KMR_PHASE_PROTECTED);
+    assert_string_equal(scenario_pair(1)->peer_node, "node1");
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -492,6 +590,9 @@ int main(void)
         cmocka_unit_test(test_force_quorum_keeps_standby),
         cmocka_unit_test(test_forced_guest_waits_for_state_file),
         cmocka_unit_test(test_later_override_wins),
+        cmocka_unit_test(test_renamed_hosts_keep_votes_and_replicas),
+        cmocka_unit_test(test_rename_proves_no_qemu_dead),
+        cmocka_unit_test(test_half_restored_replica_is_only_overwritten),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

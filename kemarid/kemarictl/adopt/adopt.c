@@ -157,7 +157,8 @@ static kmr_err create_resource(struct adoption *adoption)
     TRY(kmr_ctl_provision(&adoption->plan.provision));
     /* A forgotten VM's history can be deleted only while it has no resource. */
     if (adoption->vm->generation == 0 &&
-        (err = kmr_ctl_records_accept_images(adoption->vm))) {
+        (err = kmr_ctl_records_accept_images(adoption->vm,
+                                             adoption->plan.definition->xml))) {
         return err;
     }
     puts("Creating the resource");
@@ -263,7 +264,7 @@ static kmr_err accept_images(struct adoption *adoption)
 
     TRY(kmr_ctl_vm_refresh(vm));
     if (transfer->step == KMR_CTL_TRANSFER_TAKING && vm->generation > 0) {
-        TRY(kmr_ctl_records_accept_images(vm));
+        TRY(kmr_ctl_records_accept_images(vm, NULL));
     }
     return kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_BOOTING);
 }

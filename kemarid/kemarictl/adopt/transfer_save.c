@@ -112,16 +112,16 @@ kmr_err kmr_ctl_transfer_save_check_domain(xmlDoc *live)
 /* Returns a new list with the present stamps of the images in `list`. */
 static json_t *take_stamps(const json_t *list)
 {
-    json_t *now = json_deep_copy(list), *image;
-    const char *path;
+    struct kmr_ctl_image *now = kmr_ctl_replica_images_read((json_t *)list);
     struct stat status;
 
-    json_object_foreach(now, path, image) {
+    KMR_CTL_EACH_IMAGE(image, now)
+    {
         /* This refreshes the attributes that NFS caches. */
-        stat(path, &status);
+        stat(image->path, &status);
     }
     kmr_ctl_replica_images_close(now); /* A replaced image gets no stamp. */
-    return now;
+    return kmr_ctl_replica_images_write(now);
 }
 
 static char *log_path(const char *vm)

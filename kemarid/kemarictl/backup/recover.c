@@ -258,7 +258,7 @@ static kmr_err run(struct kmr_ctl_operation *op)
     }
     TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_definition_set,
                                recovery->definition));
-    TRY(kmr_ctl_records_accept_images(vm));
+    TRY(kmr_ctl_records_accept_images(vm, recovery->definition->xml));
     printf("%s is defined. To boot it, run: kemarictl start %s\n", vm->name,
            vm->name);
     return 0;

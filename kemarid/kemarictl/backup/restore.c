@@ -20,6 +20,7 @@
 #include "kemarictl/backup/restore_replicas.h"
 #include "kemarictl/backup/undo_point.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/disk/replica_history.h"
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/util/root_dir.h"
@@ -492,22 +493,20 @@ static bool replaces_nvram(const struct kmr_ctl_restore *restore)
 kmr_err kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
                                 const struct kmr_ctl_restore *restore)
 {
-    int err =
-        KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_set_restoring,
-                               vm->name, vm->node);
-
+    TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_set_restoring,
+                               vm->name, vm->node));
     /* A start may have come just before the parameter. */
-    err = err ? err : check_again(vm, restore);
+    TRY(check_again(vm, restore));
     /* Each former owner is stopped or fenced, and the boot reserves again. */
-    if (!err && vm->definition->storage == KMR_CTL_STORAGE_RESERVED) {
-        err = kmr_ctl_reservation_run("release", vm->definition->xml);
+    if (vm->definition->storage == KMR_CTL_STORAGE_RESERVED) {
+        TRY(kmr_ctl_reservation_run("release", vm->definition->xml));
     }
-    for (unsigned i = 0; !err && i < restore->images->len; i++) {
-        err = kmr_ctl_restore_image_replace(restore->images->pdata[i]);
+    /* The parameter ends if another node finishes, but the mark stays here. */
+    TRY(kmr_ctl_replica_history_begin_restore(vm->name, !restore->partial));
+    for (unsigned i = 0; i < restore->images->len; i++) {
+        TRY(kmr_ctl_restore_image_replace(restore->images->pdata[i]));
     }
-    if (err) {
-        return err;
-    }
+    TRY(kmr_ctl_replica_history_end_restore(vm->name));
     if (vm->replicated) {
         TRY(check_again(vm, restore));
     }

@@ -298,7 +298,7 @@ kmr_err kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm)
     err = provide(vm, false);
     return err || g_strcmp0(vm->definition->origin, vm->node) != 0
                ? err
-               : kmr_ctl_records_accept_images(vm);
+               : kmr_ctl_records_accept_images(vm, vm->definition->xml);
 }
 
 /* Once the definition is stored, the XML is no longer needed. */

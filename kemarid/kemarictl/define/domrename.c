@@ -182,7 +182,7 @@ static kmr_err check_names(struct kmr_ctl_vm *vm, const struct kmr_ctl_vm *to)
                             to->name);
     }
 
-    return kmr_ctl_records_check_unused(to->name);
+    return kmr_ctl_records_check_unused(to);
 }
 
 static kmr_err load_target(struct kmr_ctl_operation *op)
@@ -211,7 +211,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         op->resuming && strcmp(to->unfinished.finish, op->record.finish) == 0;
     renaming->done = op->resuming && !begun && !vm->definition;
     if (!renaming->done && ((err = kmr_ctl_vm_require_stopped(vm)) ||
-                            (err = kmr_ctl_records_check_nodes()) ||
+                            (err = kmr_ctl_records_check_nodes(vm)) ||
                             (!begun && (err = check_names(vm, to))) ||
                             (vm->definition && (err = build_definition(op))))) {
         return err;

@@ -31,56 +31,42 @@ void kmr_ctl_provision_add_size(json_t *sizes, const char *target,
 }
 
 /* Adds the sizes of the replicated disk `only`, or of all, to `sizes`. */
-static bool measure(const char *only, const struct kmr_domxml *dom,
-                    json_t *sizes, char ret_why[KMR_IMAGE_WHY_MAX])
+static kmr_err measure(const char *only, const char *xml, json_t *sizes)
 {
-    json_auto_t *images = json_object();
-    const char *name;
-    json_t *image;
+    struct kmr_ctl_domain *domain = NULL;
+    struct kmr_ctl_image *images = NULL;
 
-    if (!kmr_ctl_replica_images_from_domain(dom, images, ret_why)) {
-        return false;
-    }
-    json_object_foreach(images, name, image) {
-        const char *path = kmr_ctl_json_str(image, "path");
-        g_autofree char *error = NULL;
-        struct kmr_image now;
+    TRY(kmr_ctl_domain_parse(xml, "the domain XML", &domain));
+    TRY(kmr_ctl_replica_images_of(domain, &images));
+    KMR_CTL_EACH_IMAGE(image, images)
+    {
+        struct kmr_image now = { .virtual_bytes = KMR_DOMXML_TPM_BYTES };
+        char error[KMR_IMAGE_WHY_MAX];
 
-        if (!kmr_ctl_json_is(image, "kind", "disk") ||
-            (only && strcmp(only, name) != 0)) {
+        if (image->kind != KMR_CTL_IMAGE_DISK ||
+            (only && strcmp(only, image->name) != 0)) {
             continue;
         }
         /* kemarid creates this node's TPM state image later. */
-        if (strcmp(name, KMR_DOMXML_TPM_TARGET) == 0 &&
-            access(path, F_OK) != 0) {
-            now = (struct kmr_image){ .virtual_bytes = KMR_DOMXML_TPM_BYTES };
-        } else if (kmr_image_inspect(path, kmr_ctl_json_str(image, "format"), 0,
-                                     &now, ret_why) != 0) {
-            return false;
+        if ((strcmp(image->name, KMR_DOMXML_TPM_TARGET) != 0 ||
+             access(image->path, F_OK) == 0) &&
+            kmr_image_inspect(image->path, image->format, 0, &now, error) !=
+                0) {
+            return kmr_ctl_fail(-EIO, "%s", error);
         }
-        kmr_ctl_provision_add_size(sizes, name, now.virtual_bytes,
+        kmr_ctl_provision_add_size(sizes, image->name, now.virtual_bytes,
                                    now.allocated_bytes);
-        if (CATCH(&error, kmr_ctl_provision_lvm_measure(
-                              path, json_object_get(sizes, name))) != 0) {
-            g_strlcpy(ret_why, error, KMR_IMAGE_WHY_MAX);
-            return false;
-        }
+        TRY(kmr_ctl_provision_lvm_measure(image->path,
+                                          json_object_get(sizes, image->name)));
     }
-    return true;
+    return 0;
 }
 
 kmr_err kmr_ctl_provision_measure(const char *xml, char **ret_sizes)
 {
-    char error[KMR_IMAGE_WHY_MAX] = "the domain XML is invalid";
     json_auto_t *sizes = json_object();
-    struct kmr_domxml *dom = NULL;
-    bool ok = kmr_domxml_read_text(xml, strlen(xml), "", &dom, NULL) == 0 &&
-              measure(NULL, dom, sizes, error);
 
-    kmr_domxml_free(dom);
-    if (!ok) {
-        return kmr_ctl_fail(-EIO, "%s", error);
-    }
+    TRY(measure(NULL, xml, sizes));
     *ret_sizes = json_dumps(sizes, JSON_COMPACT);
     return 0;
 }
@@ -101,7 +87,6 @@ static kmr_err build_request(const struct kmr_ctl_provision *provision,
                              const struct kmr_domxml *dom, json_t **ret_request)
 {
     json_auto_t *hosts = NULL, *sizes = json_object();
-    char error[KMR_IMAGE_WHY_MAX];
 
     TRY(kmr_ctl_nodes_hosts(kmr_domxml_name(dom), &hosts));
     if (provision->grow_bytes != 0) {
@@ -113,9 +98,10 @@ static kmr_err build_request(const struct kmr_ctl_provision *provision,
                                    provision->grow_bytes, room);
     } else if (provision->sizes) {
         json_object_update(sizes, provision->sizes);
-    } else if (provision->replicated &&
-               !measure(provision->disk, dom, sizes, error)) {
-        return kmr_ctl_fail(-EIO, "%s: %s", provision->source, error);
+    } else if (provision->replicated) {
+        TRY(kmr_ctl_error_prefix(measure(provision->disk, provision->xml,
+                                         sizes),
+                                 "%s: ", provision->source));
     }
     *ret_request =
         json_pack("{s:s, s:s, s:O, s:O, s:b, s:b, s:b, s:b, s:b, s:b}", "xml",

@@ -172,7 +172,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         removal->obstacle = g_strdup("it has the record of a second site, "
                                      "which applies to a new definition");
     } else {
-        CATCH(&removal->obstacle, kmr_ctl_records_check_nodes());
+        CATCH(&removal->obstacle, kmr_ctl_records_check_nodes(vm));
     }
     TRY(check_stopped(vm));
     if (storage) {

@@ -3,27 +3,29 @@
 #define KMR_KEMARICTL_DISK_IMAGE_SIZE_H
 
 /*
- * Gives a new standby's images the virtual sizes of the primary's. So a replica
- * follows a grown disk whenever its node next gets the standby.
+ * Makes a new standby's images fit the primary's. So a replica follows a grown
+ * disk whenever its node next gets the standby. Files and raw logical volumes
+ * can grow.
  *
- * `images` is a list as in replica_images.h. The sizes travel as a text that
- * has ",TARGET:size=BYTES" for each disk. Files and raw logical volumes can
- * grow. Both functions block.
+ * The primary's `sizes` travel as a text. For each disk, that has the allocated
+ * size as ",TARGET=BYTES", and the virtual one as ",TARGET:size=BYTES". The
+ * functions block.
  */
 
-#include <jansson.h>
+#include "kemarictl/disk/replica_images.h"
 
-#include "storage/image.h"
-
-/* Returns the sizes of the readable images, as a text to g_free(). */
-char *kmr_ctl_image_size_measure(json_t *images);
+/* Returns the virtual sizes of the readable images, as a scratch text. */
+const char *kmr_ctl_image_size_measure(struct kmr_ctl_image *images);
 
 /*
- * Grows each image that is smaller than in `sizes`. R9 must allow that the
- * images are overwritten. Returns the number of grown images, or -1 and a
- * message in `ret_why`.
+ * Checks that the inspected images can receive a resync. One that runs out of
+ * space would destroy the old replica for nothing.
  */
-int kmr_ctl_image_size_grow(json_t *images, const char *sizes,
-                            char ret_why[KMR_IMAGE_WHY_MAX]);
+kmr_err kmr_ctl_image_size_check_room(struct kmr_ctl_image *images,
+                                      const char *sizes);
+
+/* Grows each image that is too small. R9 must allow to overwrite them. */
+kmr_err kmr_ctl_image_size_grow(struct kmr_ctl_image *images,
+                                const char *sizes);
 
 #endif

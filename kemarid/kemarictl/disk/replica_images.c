@@ -1,41 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/*
- * Lists the disk images of a replica, and detects outside changes by comparing
- * stamps (hashes of file attributes). replica_images.h describes the data.
- */
+/* Lists the images of a replica, and stamps them. See replica_images.h. */
 #include "kemarictl/disk/replica_images.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
-#include <limits.h>
-#include <stdarg.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <sys/statvfs.h>
-#include <unistd.h>
-
-#include <glib.h>
 
 #include "common/clock.h"
+#include "common/file.h"
 #include "common/safepath.h"
 #include "core/text.h"
-#include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/disk/digest.h"
-#include "kemarictl/disk/lvm.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/scratch.h"
 #include "state/replicajson.h"
-#include "storage/imagewatch.h"
-
-/*
- * These timeouts bound the scan that tests whether an image is empty, which
- * could take hours on a block device. After a timeout, the image counts as
- * having data. For an unchanged image, the metadata is evidence enough.
- */
-#define SCAN_TIMEOUT_MS 5000u
-#define SCAN_UNCHANGED_TIMEOUT_MS 200u
 
 /* A write that takes even longer makes the image count as modified. */
 #define LATE_WRITE_TIMEOUT_MS 5000u
@@ -50,35 +29,37 @@
 #define SAMPLES_SPREAD 32
 #define NVRAM_DEFAULT "/var/lib/libvirt/qemu/nvram/%s_VARS.fd"
 
-G_GNUC_PRINTF(2, 3) static bool fail(char *ret_why, const char *format, ...)
-{
-    va_list args;
+/* ---- Lists ---- */
 
-    va_start(args, format);
-    vsnprintf(ret_why, KMR_IMAGE_WHY_MAX, format, args);
-    va_end(args);
-    return false;
+struct kmr_ctl_image *kmr_ctl_replica_images_find(struct kmr_ctl_image *list,
+                                                  const char *name)
+{
+    while (list && strcmp(list->name, name) != 0) {
+        list = list->next;
+    }
+    return list;
 }
 
-static bool is_kind(const json_t *image, const char *kind)
+/* Appends `image`, or replaces the one with its name. */
+static void put(struct kmr_ctl_image **list, struct kmr_ctl_image image)
 {
-    return strcmp(kmr_json_string(image, "kind"), kind) == 0;
+    while (*list && strcmp((*list)->name, image.name) != 0) {
+        list = &(*list)->next;
+    }
+    if (!*list) {
+        *list = KMR_CTL_NEW(struct kmr_ctl_image);
+    }
+    image.next = (*list)->next;
+    **list = image;
 }
 
-static bool is_writable(const json_t *image)
+static struct kmr_ctl_image new_image(const char *name,
+                                      enum kmr_ctl_image_kind kind,
+                                      const char *path)
 {
-    return is_kind(image, "disk") || is_kind(image, "nvram");
-}
-
-/* ---- Listing the images of a domain ---- */
-
-static json_t *add_image(json_t *list, const char *name, const char *kind,
-                         const char *path)
-{
-    json_t *image = json_pack("{s:s, s:s}", "kind", kind, "path", path);
-
-    json_object_set_new(list, name, image);
-    return image;
+    return (struct kmr_ctl_image){
+        .name = name, .kind = kind, .path = path, .format = "", .identity = ""
+    };
 }
 
 bool kmr_ctl_replica_images_source_path(const xmlNode *node,
@@ -89,36 +70,6 @@ bool kmr_ctl_replica_images_source_path(const xmlNode *node,
     return (kmr_xml_prop(source, "file", ret_path, PATH_MAX) ||
             kmr_xml_prop(source, "dev", ret_path, PATH_MAX)) &&
            ret_path[0] == '/';
-}
-
-/* Adds a disk, and each image of its backing chain as a "base". */
-static bool add_disk(json_t *list, const xmlNode *disk, char *ret_why)
-{
-    char target[64], path[PATH_MAX], format[16];
-    unsigned depth = 0;
-
-    kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target, sizeof(target));
-    if (!kmr_ctl_replica_images_source_path(disk, path) ||
-        kmr_xml_child(disk, "shareable")) {
-        return fail(ret_why,
-                    "disk %s: disks=replicated requires a local file or block "
-                    "device that is not shareable",
-                    target);
-    }
-    if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", format,
-                      sizeof(format))) {
-        strcpy(format, "raw");
-    }
-    json_object_set_new(add_image(list, target, "disk", path), "format",
-                        json_string(format));
-    for (const xmlNode *base = kmr_xml_child(disk, "backingStore");
-         kmr_ctl_replica_images_source_path(base, path);
-         base = kmr_xml_child(base, "backingStore")) {
-        g_autofree char *name = g_strdup_printf("%s[%u]", target, ++depth);
-
-        add_image(list, name, "base", path);
-    }
-    return true;
 }
 
 /* The path is the text of <nvram>, or its <source>, or libvirt's default. */
@@ -143,22 +94,145 @@ char *kmr_ctl_replica_images_nvram(const struct kmr_domxml *dom)
     return NULL;
 }
 
-bool kmr_ctl_replica_images_from_domain(const struct kmr_domxml *dom,
-                                        json_t *list,
-                                        char ret_why[KMR_IMAGE_WHY_MAX])
+static bool is_local(const struct kmr_ctl_disk *disk)
 {
-    g_autofree char *nvram = kmr_ctl_replica_images_nvram(dom);
+    return disk && disk->path && disk->path[0] == '/';
+}
 
-    for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
-         disk = kmr_domxml_next_writable(dom, disk)) {
-        if (!add_disk(list, disk, ret_why)) {
-            return false;
+kmr_err kmr_ctl_replica_images_of(const struct kmr_ctl_domain *domain,
+                                  struct kmr_ctl_image **ret_list)
+{
+    struct kmr_ctl_image *list = NULL;
+
+    KMR_CTL_EACH_WRITABLE(disk, domain) {
+        struct kmr_ctl_image top =
+            new_image(disk->target, KMR_CTL_IMAGE_DISK, disk->path);
+        unsigned depth = 0;
+
+        if (!is_local(disk) || kmr_xml_child(disk->element, "shareable")) {
+            return kmr_ctl_fail(-EINVAL,
+                                "disk %s: disks=replicated requires a local "
+                                "file or block device that is not shareable",
+                                disk->target);
+        }
+        top.format = disk->format;
+        put(&list, top);
+        for (const struct kmr_ctl_disk *base = disk->backing; is_local(base);
+             base = base->backing) {
+            const char *name = kmr_ctl_text("%s[%u]", disk->target, ++depth);
+
+            put(&list, new_image(name, KMR_CTL_IMAGE_BASE, base->path));
         }
     }
-    if (nvram) {
-        add_image(list, "nvram", "nvram", nvram);
+    if (domain->nvram) {
+        put(&list, new_image("nvram", KMR_CTL_IMAGE_NVRAM, domain->nvram));
     }
-    return true;
+    *ret_list = list;
+    return 0;
+}
+
+bool kmr_ctl_replica_images_lack_disk(struct kmr_ctl_image *list,
+                                      const struct kmr_ctl_image *image)
+{
+    g_autofree char *target = g_strndup(image->name, strcspn(image->name, "["));
+    const struct kmr_ctl_image *disk =
+        kmr_ctl_replica_images_find(list, target);
+
+    return (image->kind == KMR_CTL_IMAGE_DISK ||
+            image->kind == KMR_CTL_IMAGE_BASE) &&
+           (!disk || disk->kind != KMR_CTL_IMAGE_DISK);
+}
+
+void kmr_ctl_replica_images_keep_dropped(struct kmr_ctl_image **found,
+                                         struct kmr_ctl_image *recorded)
+{
+    KMR_CTL_EACH_IMAGE(image, recorded)
+    {
+        if ((image->kind == KMR_CTL_IMAGE_DISK ||
+             image->kind == KMR_CTL_IMAGE_DROPPED) &&
+            !kmr_ctl_replica_images_find(*found, image->name)) {
+            put(found, new_image(image->name, KMR_CTL_IMAGE_DROPPED, ""));
+        }
+    }
+}
+
+/* ---- The stored form ---- */
+
+static const char *const kinds[] = {
+    [KMR_CTL_IMAGE_DROPPED] = "dropped",
+    [KMR_CTL_IMAGE_DISK] = "disk",
+    [KMR_CTL_IMAGE_BASE] = "base",
+    [KMR_CTL_IMAGE_NVRAM] = "nvram",
+};
+
+static const char *read_text(const json_t *json, const char *key)
+{
+    return kmr_ctl_text("%s", kmr_ctl_json_str(json, key));
+}
+
+struct kmr_ctl_image *kmr_ctl_replica_images_read(json_t *object)
+{
+    struct kmr_ctl_image *list = NULL;
+    const char *name;
+    json_t *json;
+
+    json_object_foreach(object, name, json) {
+        struct kmr_ctl_image image = {
+            .name = kmr_ctl_text("%s", name),
+            .path = read_text(json, "path"),
+            .format = read_text(json, "format"),
+            .identity = read_text(json, "identity"),
+            .id = kmr_json_u64(json, "id"),
+            .stamped = json_object_get(json, "stamp"),
+            .stamp = kmr_json_u64(json, "stamp"),
+            .mtime_ns = kmr_json_u64(json, "mtime"),
+            .crashed_ns = kmr_json_u64(json, "crashed"),
+            .moved_ns = kmr_json_u64(json, "moved"),
+            .empty = kmr_ctl_json_bool(json, "empty"),
+        };
+
+        for (unsigned kind = 0; kind < G_N_ELEMENTS(kinds); kind++) {
+            if (kmr_ctl_json_is(json, "kind", kinds[kind])) {
+                image.kind = kind;
+            }
+        }
+        put(&list, image);
+    }
+    return list;
+}
+
+static void write_nonzero(json_t *json, const char *key, uint64_t value)
+{
+    if (value != 0) {
+        kmr_json_set_u64(json, key, value);
+    }
+}
+
+json_t *kmr_ctl_replica_images_write(struct kmr_ctl_image *list)
+{
+    json_t *object = json_object();
+
+    KMR_CTL_EACH_IMAGE(image, list)
+    {
+        json_t *json =
+            json_pack("{s:s, s:s, s:s*, s:s*}", "kind", kinds[image->kind],
+                      "path", image->path, "format",
+                      *image->format ? image->format : NULL, "identity",
+                      *image->identity ? image->identity : NULL);
+
+        write_nonzero(json, "id", image->id);
+        if (image->stamped) {
+            kmr_json_set_u64(json, "stamp", image->stamp);
+        }
+        write_nonzero(json, "mtime", image->mtime_ns);
+        write_nonzero(json, "crashed", image->crashed_ns);
+        write_nonzero(json, "moved", image->moved_ns);
+        if (image->kind == KMR_CTL_IMAGE_DISK) {
+            json_object_set_new(json, "empty", json_boolean(image->empty));
+        }
+        json_object_set_new(object, image->name, json);
+    }
+    return object;
 }
 
 /* ---- Stamps ---- */
@@ -184,388 +258,208 @@ static uint64_t add_samples(uint64_t hash, int fd)
     return hash;
 }
 
-/*
- * Stores the current stamp in `image`. With `flush`, it calls fsync(2) first:
- * QEMU's fdatasync(2) does not persist the mtime, so a power failure could
- * otherwise make the image look changed.
- */
-static void take_stamp(json_t *image, struct kmr_imagestat status, bool flush)
+void kmr_ctl_replica_images_stamp_at(struct kmr_ctl_image *image,
+                                     const char *path,
+                                     struct kmr_imagestat status, bool flush)
 {
-    int fd = kmr_safepath_open(kmr_json_string(image, "path"),
-                               O_RDONLY | O_NONBLOCK |
-                                   (status.device ? O_DIRECT : 0));
+    KMR_CTL_FD_AUTO int fd =
+        kmr_safepath_open(path, O_RDONLY | O_NONBLOCK |
+                                    (status.device ? O_DIRECT : 0));
+    g_autofree char *identity = kmr_imagewatch_identity(path);
 
-    if (fd >= 0) {
-        if (flush) {
-            fsync(fd);
-        }
-        if (status.device) {
-            status.stamp = add_samples(status.stamp, fd);
-        }
-        close(fd);
+    if (fd >= 0 && flush) {
+        fsync(fd);
     }
-    kmr_json_set_u64(image, "id", status.id);
-    kmr_json_set_u64(image, "stamp", status.stamp);
-    kmr_json_set_u64(image, "mtime", status.mtime_ns);
-    json_object_del(image, "crashed");
-    json_object_del(image, "moved");
+    image->id = status.id;
+    /* A device chooses its own identifier, and JSON must be UTF-8. */
+    image->identity = kmr_ctl_keep(g_utf8_make_valid(identity, -1), g_free);
+    image->stamped = true;
+    image->stamp =
+        fd >= 0 && status.device ? add_samples(status.stamp, fd) : status.stamp;
+    image->mtime_ns = status.mtime_ns;
+    image->crashed_ns = image->moved_ns = 0;
+}
+
+static void stamp(struct kmr_ctl_image *image, struct kmr_imagestat status)
+{
+    kmr_ctl_replica_images_stamp_at(image, image->path, status, true);
 }
 
 uint64_t kmr_ctl_replica_images_stamp(const char *path)
 {
-    json_auto_t *image = json_pack("{s:s}", "path", path);
+    struct kmr_ctl_image image = { .path = path };
 
-    take_stamp(image, kmr_imagewatch_stat(path), true);
-    return kmr_json_u64(image, "stamp");
+    stamp(&image, kmr_imagewatch_stat(path));
+    return image.stamp;
+}
+
+uint64_t kmr_ctl_replica_images_hash(struct kmr_ctl_image *list, uint64_t hash)
+{
+    KMR_CTL_EACH_IMAGE(image, list)
+    {
+        hash = kmr_fnv1a(hash, &image->stamp, sizeof(image->stamp));
+    }
+    return hash;
+}
+
+static bool is_writable(const struct kmr_ctl_image *image)
+{
+    return image->kind == KMR_CTL_IMAGE_DISK ||
+           image->kind == KMR_CTL_IMAGE_NVRAM;
 }
 
 /*
- * Returns true if the path still refers to the recorded file. An id of 0
- * matches any file, because libvirt creates the NVRAM file after the replica is
- * opened.
+ * Returns true if `status` is that of the recorded file. An id of 0 matches any
+ * file, because libvirt creates the NVRAM file after the replica is opened.
  */
-static bool is_same_file(const json_t *image, struct kmr_imagestat status)
+static bool is_same_file(const struct kmr_ctl_image *image,
+                         struct kmr_imagestat status)
 {
-    uint64_t id = kmr_json_u64(image, "id");
-
-    return id == status.id || id == 0;
+    return image->id == status.id || image->id == 0;
 }
 
-void kmr_ctl_replica_images_refresh(json_t *recorded)
+const char *kmr_ctl_replica_images_locate(const struct kmr_ctl_image *image)
 {
-    const char *name;
-    json_t *image;
+    g_autofree char *directory = g_path_get_dirname(image->path);
+    g_auto(GStrv) names = NULL;
 
-    json_object_foreach(recorded, name, image) {
-        struct kmr_imagestat status =
-            kmr_imagewatch_stat(kmr_json_string(image, "path"));
+    if (is_same_file(image, kmr_imagewatch_stat(image->path))) {
+        return image->path;
+    }
+    names = kmr_file_list("%s", directory);
+    for (char **name = names; *name; name++) {
+        g_autofree char *path = g_build_filename(directory, *name, NULL);
+
+        if (kmr_imagewatch_stat(path).id == image->id &&
+            g_utf8_validate(path, -1, NULL)) {
+            return kmr_ctl_text("%s", path);
+        }
+    }
+    return NULL;
+}
+
+void kmr_ctl_replica_images_refresh(struct kmr_ctl_image *recorded)
+{
+    KMR_CTL_EACH_IMAGE(image, recorded)
+    {
+        struct kmr_imagestat status = kmr_imagewatch_stat(image->path);
 
         if (is_writable(image) && is_same_file(image, status) &&
-            status.mtime_ns != kmr_json_u64(image, "mtime")) {
-            take_stamp(image, status, true);
+            status.mtime_ns != image->mtime_ns) {
+            stamp(image, status);
         }
     }
 }
 
-/* Returns true for a disk that `list` lacks, and for its backing images. */
-static bool lacks_disk(const json_t *list, const char *name,
-                       const json_t *image)
+void kmr_ctl_replica_images_follow(struct kmr_ctl_image **recorded,
+                                   struct kmr_ctl_image *live)
 {
-    g_autofree char *target = g_strndup(name, strcspn(name, "["));
+    struct kmr_ctl_image *attached = NULL;
 
-    return (is_kind(image, "disk") || is_kind(image, "base")) &&
-           !is_kind(json_object_get(list, target), "disk");
-}
-
-void kmr_ctl_replica_images_follow(json_t *recorded, json_t *live)
-{
-    json_auto_t *before = json_copy(recorded);
-    const char *name;
-    json_t *image;
-
-    json_object_foreach(recorded, name, image) {
-        if (lacks_disk(live, name, image)) {
+    KMR_CTL_EACH_IMAGE(image, live)
+    {
+        if (kmr_ctl_replica_images_lack_disk(*recorded, image)) {
+            stamp(image, kmr_imagewatch_stat(image->path));
+            put(&attached, *image);
+        }
+    }
+    KMR_CTL_EACH_IMAGE(image, *recorded)
+    {
+        if (kmr_ctl_replica_images_lack_disk(live, image)) {
             /* The stamp stays, because the XML may still name the disk. */
-            json_object_update_new(image, json_pack("{s:s, s:s}", "kind",
-                                                    "dropped", "path", ""));
-            json_object_del(image, "id");
+            image->kind = KMR_CTL_IMAGE_DROPPED;
+            image->path = "";
+            image->id = 0;
         }
     }
-    json_object_foreach(live, name, image) {
-        if (lacks_disk(before, name, image)) {
-            take_stamp(image,
-                       kmr_imagewatch_stat(kmr_json_string(image, "path")),
-                       true);
-            json_object_set(recorded, name, image);
-        }
+    KMR_CTL_EACH_IMAGE(image, attached)
+    {
+        put(recorded, *image);
     }
+}
+
+static bool is_locked(const struct kmr_ctl_image *image)
+{
+    char error[KMR_IMAGE_WHY_MAX];
+    struct kmr_image content;
+
+    return image->kind == KMR_CTL_IMAGE_DISK &&
+           kmr_image_inspect(image->path, image->format, 0, &content, error) ==
+               0 &&
+           content.in_use;
 }
 
 /*
  * With async-teardown, a killed QEMU's writes can complete after its exit. Its
  * lock on the image lasts as long as they do.
  */
-static void wait_for_late_writes(json_t *recorded)
+static void wait_for_late_writes(struct kmr_ctl_image *recorded)
 {
     uint64_t until_ms = kmr_now_ms() + LATE_WRITE_TIMEOUT_MS;
-    char why[KMR_IMAGE_WHY_MAX];
-    struct kmr_image content;
-    const char *name;
-    json_t *image;
 
-    json_object_foreach(recorded, name, image) {
-        while (is_kind(image, "disk") && kmr_now_ms() < until_ms &&
-               kmr_image_inspect(kmr_json_string(image, "path"),
-                                 kmr_json_string(image, "format"), 0, &content,
-                                 why) == 0 &&
-               content.in_use) {
+    KMR_CTL_EACH_IMAGE(image, recorded)
+    {
+        while (kmr_now_ms() < until_ms && is_locked(image)) {
             g_usleep(LATE_WRITE_POLL_US);
         }
     }
 }
 
-void kmr_ctl_replica_images_close(json_t *recorded)
+void kmr_ctl_replica_images_close(struct kmr_ctl_image *recorded)
 {
-    const char *name;
-    json_t *image;
-
     wait_for_late_writes(recorded);
-    json_object_foreach(recorded, name, image) {
-        struct kmr_imagestat status =
-            kmr_imagewatch_stat(kmr_json_string(image, "path"));
+    KMR_CTL_EACH_IMAGE(image, recorded)
+    {
+        struct kmr_imagestat status = kmr_imagewatch_stat(image->path);
 
         if (!is_writable(image)) {
             continue;
         }
         if (is_same_file(image, status)) {
-            take_stamp(image, status, true);
+            stamp(image, status);
         } else {
-            /*
-             * The image has left its path. If it returns unmodified,
-             * kmr_ctl_replica_images_recover_stamps() stamps it.
-             */
-            json_object_del(image, "stamp");
-            kmr_json_set_u64(image, "moved", kmr_wall_us() * 1000);
+            /* kmr_ctl_replica_images_recover_stamps() may find it again. */
+            image->stamped = false;
+            image->moved_ns = kmr_wall_us() * 1000;
         }
     }
 }
 
-void kmr_ctl_replica_images_mark_crashed(json_t *recorded, uint64_t until_ns)
+void kmr_ctl_replica_images_mark_crashed(struct kmr_ctl_image *recorded,
+                                         uint64_t until_ns)
 {
-    const char *name;
-    json_t *image;
-
-    json_object_foreach(recorded, name, image) {
+    KMR_CTL_EACH_IMAGE(image, recorded)
+    {
         if (is_writable(image)) {
             /* A backup from before QEMU's start would match the old stamp. */
-            json_object_del(image, "stamp");
-            kmr_json_set_u64(image, "crashed", until_ns);
+            image->stamped = false;
+            image->crashed_ns = until_ns;
         }
     }
 }
 
-void kmr_ctl_replica_images_recover_stamps(json_t *recorded)
+void kmr_ctl_replica_images_recover_stamps(struct kmr_ctl_image *recorded)
 {
-    const char *name;
-    json_t *image;
+    KMR_CTL_EACH_IMAGE(image, recorded)
+    {
+        const char *path = image->crashed_ns || image->moved_ns
+                               ? kmr_ctl_replica_images_locate(image)
+                               : NULL;
+        struct kmr_imagestat status;
 
-    json_object_foreach(recorded, name, image) {
-        struct kmr_imagestat status =
-            kmr_imagewatch_stat(kmr_json_string(image, "path"));
-
-        /*
-         * The content is QEMU's if the file was neither replaced nor rolled
-         * back to an earlier mtime, and last changed while QEMU could still
-         * write. A rename changes the ctime, so a moved image is judged by its
-         * mtime. An absent "crashed" or "moved" is 0, and never matches.
-         */
-        if (is_same_file(image, status) &&
-            status.mtime_ns >= kmr_json_u64(image, "mtime") &&
-            (status.ctime_ns < kmr_json_u64(image, "crashed") ||
-             status.mtime_ns < kmr_json_u64(image, "moved"))) {
-            take_stamp(image, status, true);
-        }
-    }
-}
-
-/* ---- Inspection ---- */
-
-static bool is_unchanged(const json_t *image, const json_t *before)
-{
-    return json_equal(json_object_get(image, "stamp"),
-                      json_object_get(before, "stamp")) ||
-           (is_kind(image, "base") &&
-            kmr_ctl_digest_equal(kmr_json_u64(image, "stamp"),
-                                 kmr_json_u64(before, "stamp")));
-}
-
-/* Compares `image` with its record `before`, which is NULL for a new image. */
-static enum kmr_images classify(const json_t *image, const json_t *before,
-                                bool empty)
-{
-    /* The other replicas lack the last writes to a disk that was detached. */
-    if (!before ||
-        (is_kind(before, "dropped") && is_unchanged(image, before))) {
-        return empty ? KMR_IMAGES_ADDED : KMR_IMAGES_EXTENDED;
-    }
-    if (is_unchanged(image, before)) {
-        return KMR_IMAGES_INTACT;
-    }
-    return empty ? KMR_IMAGES_EMPTIED : KMR_IMAGES_CHANGED;
-}
-
-/* Validates a disk image, and determines whether it is empty. */
-static bool scan(json_t *image, const json_t *before, bool exclusive,
-                 bool *ret_empty, char *ret_why)
-{
-    const char *path = kmr_json_string(image, "path");
-    bool blank = kmr_ctl_lvm_is_blank(kmr_json_u64(image, "stamp"));
-    struct kmr_image content;
-
-    if (kmr_image_inspect(path, kmr_json_string(image, "format"),
-                          blank || is_unchanged(image, before)
-                              ? SCAN_UNCHANGED_TIMEOUT_MS
-                              : SCAN_TIMEOUT_MS,
-                          &content, ret_why) != 0) {
-        return false;
-    }
-    *ret_empty = blank || content.data == KMR_IMAGE_EMPTY;
-    if (content.in_use) {
-        json_object_set_new(image, "in_use", json_true());
-    }
-    return !(exclusive && content.in_use) ||
-           fail(ret_why, "%s is in use by another process", path);
-}
-
-static bool has_dropped_disk(const json_t *found, json_t *recorded)
-{
-    const char *name;
-    json_t *image;
-
-    json_object_foreach(recorded, name, image) {
-        if (is_kind(image, "disk") && !json_object_get(found, name)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/*
- * Stamps each image, scans it for data if it is a disk, and compares it with
- * its record. `now` accumulates the results: the replica is empty if all disks
- * are, and its stamp is a hash of the host name and of all stamps.
- */
-bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
-                                    bool exclusive, struct kmr_replica *replica,
-                                    char ret_why[KMR_IMAGE_WHY_MAX])
-{
-    const char *host = g_get_host_name(), *name;
-    struct kmr_replica now = { .meta = replica->meta,
-                               .defined_vm = replica->defined_vm,
-                               .images = KMR_IMAGES_INTACT,
-                               .empty = true,
-                               .stamp = kmr_fnv1a(KMR_FNV1A_INIT, host,
-                                                  strlen(host)) };
-    json_t *image;
-
-    json_object_foreach(found, name, image) {
-        const char *path = kmr_json_string(image, "path");
-        const json_t *before = json_object_get(recorded, name);
-        struct kmr_imagestat status = kmr_imagewatch_stat(path);
-        /* A missing file (id 0) is empty. For a disk, scan() decides below. */
-        bool empty = status.id == 0;
-        enum kmr_images state;
-        uint64_t hash;
-
-        /* Only the NVRAM file may be missing, because libvirt creates it. */
-        if (empty && !is_kind(image, "nvram")) {
-            return fail(ret_why,
-                        "disk %s: %s: %s; if another node has the data, "
-                        "run: kemarictl provision --all",
-                        name, path, strerror(errno));
-        }
-        take_stamp(image, status, exclusive);
-        if (is_kind(image, "disk")) {
-            if (!scan(image, before, exclusive, &empty, ret_why)) {
-                return false;
-            }
-            now.has_disks = true;
-            now.empty &= empty;
-            json_object_set_new(image, "empty", json_boolean(empty));
-        } else if (is_kind(image, "base") && json_object_size(recorded) > 0) {
-            /* `qemu-img commit` leaves an empty overlay on the VM's data. */
-            now.empty &= is_unchanged(image, before);
-        }
-        state = classify(image, before, empty);
-        /* A new disk in the place of an old one is a replaced image. */
-        if (!before && has_dropped_disk(found, recorded)) {
-            state = empty ? KMR_IMAGES_EMPTIED : KMR_IMAGES_CHANGED;
-        }
-        /* No resync writes to a base, so a new disk's overlay decides. */
-        if (is_kind(image, "base") && lacks_disk(recorded, name, image)) {
-            state = KMR_IMAGES_ADDED;
-        }
-        /* The replica gets the most severe state of its images. */
-        if (state > now.images) {
-            now.images = (uint8_t)state;
-            kmr_text_set(ret_why, KMR_IMAGE_WHY_MAX, path);
-        }
-        hash = kmr_json_u64(image, "stamp");
-        now.stamp = kmr_fnv1a(now.stamp, &hash, sizeof(hash));
-        now.written_s = MAX(now.written_s, status.mtime_ns / 1000000000);
-    }
-    *replica = now;
-    return true;
-}
-
-void kmr_ctl_replica_images_keep_dropped(json_t *found, json_t *recorded)
-{
-    const char *name;
-    json_t *image;
-
-    json_object_foreach(recorded, name, image) {
-        if ((is_kind(image, "disk") || is_kind(image, "dropped")) &&
-            !json_object_get(found, name)) {
-            add_image(found, name, "dropped", "");
-        }
-    }
-}
-
-/*
- * Returns the bytes by which a resync will grow the image `name`, or 0 if it is
- * not a file on the file system `device`.
- */
-static uint64_t growth_bytes(const char *name, const json_t *image,
-                             const char *sizes, dev_t device)
-{
-    g_autofree char *key = g_strdup_printf(",%s=", name);
-    const char *entry = strstr(sizes, key);
-    uint64_t bytes = entry ? strtoull(entry + strlen(key), NULL, 10) : 0;
-    struct stat status;
-
-    if (stat(kmr_json_string(image, "path"), &status) != 0 ||
-        !S_ISREG(status.st_mode) || status.st_dev != device) {
-        return 0;
-    }
-    return bytes - MIN(bytes, (uint64_t)status.st_blocks * 512);
-}
-
-bool kmr_ctl_replica_images_fit(json_t *found, const char *sizes,
-                                char ret_why[KMR_IMAGE_WHY_MAX])
-{
-    const char *name, *other_name;
-    json_t *image, *other;
-
-    json_object_foreach(found, name, image) {
-        const char *path = kmr_json_string(image, "path");
-        uint64_t needed = 0, available;
-        struct stat status;
-        struct statvfs fs;
-        g_autofree char *key = g_strdup_printf(",%s=", name);
-
-        /* A resync would skip this disk, but then count it as up to date. */
-        if (json_is_false(json_object_get(image, "empty")) &&
-            !strstr(sizes, key)) {
-            return fail(ret_why,
-                        "disk %s has data here, and the primary has no such "
-                        "disk; the XML files have to name the same disks",
-                        name);
-        }
-        if (stat(path, &status) != 0 || statvfs(path, &fs) != 0) {
+        if (!path) {
             continue;
         }
-        /* All images on this file system share its free space. */
-        json_object_foreach(found, other_name, other) {
-            needed += growth_bytes(other_name, other, sizes, status.st_dev);
-        }
-        available = (uint64_t)fs.f_bavail * fs.f_frsize;
-        if (needed > available) {
-            return fail(ret_why,
-                        "disk %s: not enough space for %s: it needs %" PRIu64
-                        " MiB more, and "
-                        "%" PRIu64 " MiB are free",
-                        name, path, (needed >> 20) + 1, available >> 20);
+        /*
+         * The content is QEMU's if the file was not rolled back to an earlier
+         * mtime, and last changed while QEMU could still write. A rename
+         * changes the ctime, so a moved image is judged by its mtime.
+         */
+        status = kmr_imagewatch_stat(path);
+        if (is_same_file(image, status) && status.mtime_ns >= image->mtime_ns &&
+            (status.ctime_ns < image->crashed_ns ||
+             status.mtime_ns < image->moved_ns)) {
+            kmr_ctl_replica_images_stamp_at(image, path, status, true);
         }
     }
-    return true;
 }

@@ -3,41 +3,49 @@
 #define KMR_KEMARICTL_DISK_REPLICA_IMAGES_H
 
 /*
- * Detects whether the disk images of a replica were modified or replaced while
- * Kemari was not using them, for example by restoring a backup. To that end,
- * each image has a stamp: a hash of its file attributes, or of sample blocks
- * for a block device. See docs/design/disks.md.
+ * The images of a replica, which is this node's copy of a VM's disks. Each has
+ * a stamp: a hash of its file attributes, or of sample blocks for a device. It
+ * reveals a change while Kemari was not using the image (docs/design/disks.md).
  *
- * A list of images is a JSON object. `recorded` is the list in the replica's
- * metadata, and `found` is the list from the current domain XML. The keys are
- * disk targets ("vda"), backing images ("vda[1]") and "nvram". Each value has:
- *
- *   kind     "disk", "base", "nvram", or "dropped" for a former disk
- *   path     the path in the XML; a disk also has a "format"
- *   id       the file's identity (struct kmr_imagestat); 0 if it is missing
- *   stamp    the stamp; absent if it could not be taken when QEMU exited
- *   mtime    the mtime at the last stamp (ns); an earlier one is a rollback
- *   empty    whether the disk had no data when it was inspected
- *   in_use   only in `found`: present if a process had the disk's write lock
- *   crashed  after a crash: the latest ctime that QEMU can have caused (ns)
- *   moved    if the image had left its path: the latest such mtime (ns)
- *
- * All functions block. One that returns false has put a message in `ret_why`.
- *
- * A replica is this node's copy of a VM's disks, and a resync overwrites it
- * with the data of the node that runs the guest. replica_store.c calls these
- * functions, so that kemarid neither boots from nor overwrites data that it
- * does not know.
+ * `recorded` is the list in the replica's history, and `found` is the list from
+ * the present domain XML. A list is a scratch value (scratch.h), and NULL is an
+ * empty one. A function that looks at an image blocks.
  */
 
 #include <limits.h>
 
 #include <jansson.h>
-#include <libxml/tree.h>
 
-#include "core/replica.h"
-#include "hypervisor/domxml.h"
+#include "kemarictl/disk/domain.h"
 #include "storage/image.h"
+#include "storage/imagewatch.h"
+
+enum kmr_ctl_image_kind {
+    KMR_CTL_IMAGE_DROPPED, /* a former disk, with the path "" */
+    KMR_CTL_IMAGE_DISK,
+    KMR_CTL_IMAGE_BASE,
+    KMR_CTL_IMAGE_NVRAM,
+};
+
+struct kmr_ctl_image {
+    const char *name; /* a target ("vda"), its base ("vda[1]"), or "nvram" */
+    enum kmr_ctl_image_kind kind;
+    const char *path;
+    const char *format;   /* "" unless it is a disk */
+    uint64_t id;          /* as in struct kmr_imagestat; 0 if it is missing */
+    const char *identity; /* the same for people, or "" */
+    bool stamped;         /* It is false if QEMU's exit has left no stamp. */
+    uint64_t stamp;
+    uint64_t mtime_ns;   /* at the last stamp; an earlier one is a rollback */
+    uint64_t crashed_ns; /* after a crash, the latest ctime of QEMU's writes */
+    uint64_t moved_ns;   /* if it had left its path, the latest such mtime */
+    bool empty;          /* The disk had no data when it was inspected. */
+    struct kmr_ctl_image *next;
+};
+
+/* Declares `image`, and loops over `list`. */
+#define KMR_CTL_EACH_IMAGE(image, list) \
+    for (struct kmr_ctl_image *image = (list); image; image = image->next)
 
 /* This XPath selects the files of a <domain> that a host can get as copies. */
 #define KMR_CTL_READ_ONLY_FILES                                          \
@@ -53,67 +61,82 @@
 bool kmr_ctl_replica_images_source_path(const xmlNode *node,
                                         char ret_path[PATH_MAX]);
 
-/*
- * Adds the images of `dom` to `list`, without stamps. Fails if a writable disk
- * is not a local, unshared file or block device.
- */
-bool kmr_ctl_replica_images_from_domain(const struct kmr_domxml *dom,
-                                        json_t *list,
-                                        char ret_why[KMR_IMAGE_WHY_MAX]);
-
 /* Returns the path of the UEFI variables of `dom` to g_free(), or NULL. */
 char *kmr_ctl_replica_images_nvram(const struct kmr_domxml *dom);
 
-/* Updates the stamps of the images that the running QEMU has written to. */
-void kmr_ctl_replica_images_refresh(json_t *recorded);
+/* ---- Lists ---- */
 
 /*
- * Makes the disks in `recorded` those in `live`, the list of the running QEMU,
- * after a hotplug.
+ * Gets the images of `domain`, without stamps. Fails if a writable disk is not
+ * a local, unshared file or block device.
  */
-void kmr_ctl_replica_images_follow(json_t *recorded, json_t *live);
+kmr_err kmr_ctl_replica_images_of(const struct kmr_ctl_domain *domain,
+                                  struct kmr_ctl_image **ret_list);
+
+/* These convert the stored object, whose keys are the names. */
+struct kmr_ctl_image *kmr_ctl_replica_images_read(json_t *object);
+json_t *kmr_ctl_replica_images_write(struct kmr_ctl_image *list);
+
+/* Returns the image with this name, or NULL. */
+struct kmr_ctl_image *kmr_ctl_replica_images_find(struct kmr_ctl_image *list,
+                                                  const char *name);
+
+/* Returns true for a disk that `list` lacks, and for its backing images. */
+bool kmr_ctl_replica_images_lack_disk(struct kmr_ctl_image *list,
+                                      const struct kmr_ctl_image *image);
+
+/*
+ * Adds the disks that were removed from the XML to `found`, as dropped ones.
+ * Otherwise such a disk could return as a new, empty one, and replace the data
+ * that another node still has.
+ */
+void kmr_ctl_replica_images_keep_dropped(struct kmr_ctl_image **found,
+                                         struct kmr_ctl_image *recorded);
+
+/* ---- Stamps ---- */
+
+/*
+ * Gives `image` the stamp of `path`, whose present status is `status`. With
+ * `flush`, it calls fsync(2) first: QEMU's fdatasync(2) does not persist the
+ * mtime, so a power failure could otherwise make the image look changed.
+ */
+void kmr_ctl_replica_images_stamp_at(struct kmr_ctl_image *image,
+                                     const char *path,
+                                     struct kmr_imagestat status, bool flush);
+
+/* Returns the stamp that the image `path` has now. */
+uint64_t kmr_ctl_replica_images_stamp(const char *path);
+
+/* Continues the FNV-1a `hash` with all stamps. */
+uint64_t kmr_ctl_replica_images_hash(struct kmr_ctl_image *list, uint64_t hash);
+
+/*
+ * Returns the path that a recorded image has now, or NULL. The search covers
+ * its directory, where a file is moved aside, and devices swap their names.
+ */
+const char *kmr_ctl_replica_images_locate(const struct kmr_ctl_image *image);
+
+/* Updates the stamps of the images that the running QEMU has written to. */
+void kmr_ctl_replica_images_refresh(struct kmr_ctl_image *recorded);
+
+/* Makes the recorded disks those of the running QEMU, after a hotplug. */
+void kmr_ctl_replica_images_follow(struct kmr_ctl_image **recorded,
+                                   struct kmr_ctl_image *live);
 
 /* Takes the final stamps, right after QEMU has exited. */
-void kmr_ctl_replica_images_close(json_t *recorded);
+void kmr_ctl_replica_images_close(struct kmr_ctl_image *recorded);
 
 /*
  * Drops the stamps because QEMU's exit was not observed, and records that it
  * wrote nothing after `until_ns` (since 1970).
  */
-void kmr_ctl_replica_images_mark_crashed(json_t *recorded, uint64_t until_ns);
+void kmr_ctl_replica_images_mark_crashed(struct kmr_ctl_image *recorded,
+                                         uint64_t until_ns);
 
 /*
  * Stamps the crashed or moved images whose timestamps show that only QEMU has
  * modified them.
  */
-void kmr_ctl_replica_images_recover_stamps(json_t *recorded);
-
-/*
- * Stamps `found`, compares it with `recorded`, and fills in `replica` except
- * for `meta` and `defined_vm`. On success, `ret_why` receives the path of a
- * changed image, if any. With `exclusive`, an image that a QEMU has locked is
- * an error.
- */
-bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
-                                    bool exclusive, struct kmr_replica *replica,
-                                    char ret_why[KMR_IMAGE_WHY_MAX]);
-
-/*
- * Adds the disks that were removed from the XML to `found`, as "dropped".
- * Otherwise such a disk could return as a new, empty one, and replace the data
- * that another node still has.
- */
-void kmr_ctl_replica_images_keep_dropped(json_t *found, json_t *recorded);
-
-/*
- * Returns true if the images can receive a resync of the primary's disks. A
- * resync that runs out of space would destroy the old replica for nothing.
- * `sizes` has ",TARGET=BYTES" for each disk, from kmr_domxml_allocations().
- */
-bool kmr_ctl_replica_images_fit(json_t *found, const char *sizes,
-                                char ret_why[KMR_IMAGE_WHY_MAX]);
-
-/* Returns the stamp that the image `path` has now. */
-uint64_t kmr_ctl_replica_images_stamp(const char *path);
+void kmr_ctl_replica_images_recover_stamps(struct kmr_ctl_image *recorded);
 
 #endif

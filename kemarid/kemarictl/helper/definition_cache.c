@@ -49,13 +49,12 @@ static kmr_err fetch(const char *vm, struct kmr_ctl_definition **ret_definition)
     return store(*ret_definition);
 }
 
-void kmr_ctl_definition_cache_refresh(const char *vm, const char *config)
+bool kmr_ctl_definition_cache_refresh(const char *vm, const char *config)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
-    if (g_str_has_prefix(config, KMR_DOMXML_CACHE_DIR)) {
-        QUIETLY(fetch(vm, &definition));
-    }
+    return !g_str_has_prefix(config, KMR_DOMXML_CACHE_DIR) ||
+           QUIETLY(fetch(vm, &definition)) == 0;
 }
 
 static int print_from_file(const char *path)

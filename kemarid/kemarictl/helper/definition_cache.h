@@ -11,8 +11,8 @@
 
 /*
  * Updates the file `config` if it is the cache of `vm`. After any failure, the
- * file stays as it is.
+ * file stays as it is, and the result is false.
  */
-void kmr_ctl_definition_cache_refresh(const char *vm, const char *config);
+bool kmr_ctl_definition_cache_refresh(const char *vm, const char *config);
 
 #endif

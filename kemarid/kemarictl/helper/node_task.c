@@ -24,13 +24,11 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/vm/changed_replica.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/forward.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/nvram.h"
 #include "kemarictl/vm/nvram_copy.h"
-#include "kemarictl/vm/records.h"
 #include "kemarictl/vm/task.h"
 
 #define VIRSH_TIMEOUT_MS 55000u /* kemarid kills a task after a minute. */
@@ -140,7 +138,6 @@ static const struct {
     const char *name;
     json_t *(*run)(const char *node, const json_t *request);
 } tasks[] = {
-    { "changed-replica", kmr_ctl_changed_replica_node },
     { "checksum", kmr_ctl_checksum_node },
     { "copy", kmr_ctl_file_copy_node },
     { "forward", forward },
@@ -154,7 +151,6 @@ static const struct {
     { "qualify", kmr_ctl_qualify_node },
     { "qualify-forget", kmr_ctl_qualify_forget },
     { "read-tpm", kmr_ctl_prepare_tpm_node },
-    { "records", kmr_ctl_records_node },
     { "references", kmr_ctl_references_node },
     { "reset", reset },
     { "resync", resync },

@@ -5,62 +5,57 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "core/wire.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/task.h"
 
 /* A node whose storage hangs must not delay a boot on another one for long. */
 #define INSPECT_TIMEOUT_MS 10000u
 
-json_t *kmr_ctl_changed_replica_node(const char *node, const json_t *request)
-{
-    const char *name = kmr_ctl_json_str(request, "vm");
-    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
-    const struct kmr_ctl_replica *replica = NULL;
+/* The reply describes the replica if it was changed, and is otherwise "". */
+#define CHANGE_REQUEST(X, OPTIONAL) X(vm, TEXT)
+#define CHANGE_REPLY(X, OPTIONAL) X(text, TEXT)
+KMR_CTL_TASK(change, CHANGE_REQUEST, CHANGE_REPLY, .name = "changed-replica",
+             .since = KMR_CTL_SINCE_0_4);
 
-    if (kmr_ctl_json_is(request, "node", node)) {
-        /* Only an inspection reads the samples of a block device. */
-        QUIETLY(kmr_ctl_client_call(KMR_ARGV("check-replica", name),
-                                    INSPECT_TIMEOUT_MS, NULL));
-        QUIETLY(kmr_ctl_vm_refresh(&vm));
-        replica = kmr_ctl_vm_replica(&vm, node);
+static kmr_err change_run(const struct change_request *request,
+                          struct change_reply *reply)
+{
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = request->vm };
+    const struct kmr_ctl_replica *replica;
+
+    /* Only an inspection reads the samples of a block device. */
+    QUIETLY(kmr_ctl_client_call(KMR_ARGV("check-replica", vm.name),
+                                INSPECT_TIMEOUT_MS, NULL));
+    TRY(kmr_ctl_vm_refresh(&vm));
+    replica = kmr_ctl_vm_replica(&vm, kmr_ctl_task_node());
+    if (replica && replica->changed) {
+        reply->text = kmr_ctl_text("%s", replica->text);
     }
-    return json_pack("{s:s}", "out",
-                     replica && replica->changed ? replica->text : "");
+    return 0;
 }
 
-/* An older kemarid does not answer a task that it does not know. */
-static bool can_inspect(const struct kmr_ctl_vm *vm, const char *node)
+/* Returns the description of a changed replica, or else "". */
+static const char *find_change(const struct kmr_ctl_vm *vm,
+                               const struct kmr_ctl_replica *replica)
 {
     const struct kmr_info_member *member =
-        KMR_INFO_FIND(vm->status->members, name, node);
+        KMR_INFO_FIND(vm->status->members, name, replica->node);
+    struct change_request request = { .vm = vm->name };
+    struct change_reply reply;
 
-    return member && member->responsive && member->protocol >= KMR_WIRE_IMAGES;
-}
-
-/* Returns the description of a changed replica to g_free(), or else "". */
-static char *find_change(const struct kmr_ctl_vm *vm,
-                         const struct kmr_ctl_replica *replica)
-{
-    json_auto_t *request = json_pack("{s:s}", "vm", vm->name);
-    char *text = NULL;
-
-    if (replica->current && can_inspect(vm, replica->node) &&
-        QUIETLY(kmr_ctl_nodes_run_on(replica->node, "changed-replica", request,
-                                     &text)) == 0) {
-        return text;
+    if (replica->current && member && member->responsive &&
+        QUIETLY(KMR_CTL_CALL(change, replica->node, &request, &reply)) == 0) {
+        return reply.text;
     }
-    return g_strdup(replica->changed ? replica->text : "");
+    return replica->changed ? replica->text : "";
 }
 
 kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
 {
     const char *changed_node = NULL;
     const char *other_node = NULL;
-    g_autofree char *change = NULL;
+    const char *change = NULL;
 
     /* Without a resource, the record may be that of an earlier VM. */
     if (!vm->has_resource || vm->primary[0]) {
@@ -68,7 +63,7 @@ kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
     }
     for (unsigned i = 0; i < vm->replica_count; i++) {
         const struct kmr_ctl_replica *replica = &vm->replicas[i];
-        g_autofree char *text = find_change(vm, replica);
+        const char *text = find_change(vm, replica);
 
         if (!replica->current && *text) {
             printf("Note: %s. It is stale, and does not boot.\n", text);
@@ -76,7 +71,7 @@ kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
             other_node = replica->node;
         } else if (replica->current && !change) {
             changed_node = replica->node;
-            change = g_steal_pointer(&text);
+            change = text;
         }
     }
     if (!changed_node || !other_node) {

@@ -8,8 +8,6 @@
  * starts the VM may have made that change on purpose, and so is asked.
  */
 
-#include <jansson.h>
-
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/vm.h"
 
@@ -19,8 +17,5 @@
  * It follows error.h.
  */
 kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm);
-
-/* Runs one node's part of that; see node_task.c. */
-json_t *kmr_ctl_changed_replica_node(const char *node, const json_t *request);
 
 #endif

@@ -9,24 +9,31 @@
 
 #include "common/file.h"
 #include "core/text.h"
-#include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/error.h"
+#include "kemarictl/disk/replica_history.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
-#include "kemarictl/util/wait.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/local_domain.h"
-#include "kemarictl/vm/nodes.h"
-#include "state/replicajson.h"
+#include "kemarictl/vm/task.h"
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define STATE STATE_DIR "/"
 #define RUN KMR_CTL_RUN_DIR "/"
 #define SETTLE_TIMEOUT_MS 60000u
+#define LOCK_TIMEOUT_MS 10000u
+
+/* `op` is "check", "unused", "forget", "rename" or "accept". */
+#define RECORDS_REQUEST(X, OPTIONAL) \
+    X(op, TEXT)                      \
+    X(vm, TEXT)                      \
+    X(to, TEXT)                      \
+    X(resource, TEXT)                \
+    X(xml, TEXT)
+#define RECORDS_REPLY(X, OPTIONAL) X(known, BOOL)
+KMR_CTL_TASK(records, RECORDS_REQUEST, RECORDS_REPLY, .name = "records");
 
 /* ---- One node's part ---- */
 
@@ -66,16 +73,16 @@ static const struct file {
     { RUN, ".completed", RESOURCE },
 };
 
-static char *path_of(const struct file *file, const char *name)
+static const char *path_of(const struct file *file, const char *name)
 {
-    return g_strconcat(file->prefix, name, file->suffix, NULL);
+    return kmr_ctl_text("%s%s%s", file->prefix, name, file->suffix);
 }
 
 /* Deletes each file that has all the flags `with`, and none of `without`. */
 static kmr_err delete_files(const char *name, unsigned with, unsigned without)
 {
     for (size_t i = 0; i < G_N_ELEMENTS(files); i++) {
-        g_autofree char *path = path_of(&files[i], name);
+        const char *path = path_of(&files[i], name);
 
         if ((files[i].flags & (with | without)) == with && unlink(path) != 0 &&
             errno != ENOENT) {
@@ -88,25 +95,25 @@ static kmr_err delete_files(const char *name, unsigned with, unsigned without)
 
 bool kmr_ctl_records_has_history(const char *vm)
 {
-    g_autofree char *path = g_strconcat(STATE, vm, ".replica", NULL);
-
-    return access(path, F_OK) == 0;
+    return access(kmr_ctl_replica_history_path(vm), F_OK) == 0;
 }
 
-static json_t *load_history(const char *vm)
+static bool has_uuid(const char *vm, const char *uuid)
 {
-    g_autofree char *file = g_strconcat(STATE, vm, ".replica", NULL);
+    struct kmr_ctl_replica_history history;
 
-    return json_load_file(file, 0, NULL);
+    return QUIETLY(kmr_ctl_replica_history_read(vm, &history)) == 0 &&
+           history.meta.vm == kmr_replica_id(uuid);
 }
 
 bool kmr_ctl_records_is_history_of(const char *vm, const char *uuid)
 {
-    json_auto_t *history = load_history(vm);
-
-    return history &&
-           kmr_metadata_from_json(json_object_get(history, "meta")).vm ==
-               kmr_replica_id(uuid);
+    for (char **name = kmr_ctl_replica_history_others(vm); *name; name++) {
+        if (has_uuid(*name, uuid)) {
+            return true;
+        }
+    }
+    return has_uuid(vm, uuid);
 }
 
 /*
@@ -115,282 +122,278 @@ bool kmr_ctl_records_is_history_of(const char *vm, const char *uuid)
  */
 static bool has_images(const char *vm)
 {
-    json_auto_t *history = load_history(vm);
-    const char *name;
-    json_t *image;
+    struct kmr_ctl_replica_history history;
 
-    json_object_foreach(json_object_get(history, "images"), name, image) {
-        const char *path = kmr_ctl_json_str(image, "path");
-
-        if (kmr_ctl_json_is(image, "kind", "disk") &&
-            strcmp(name, KMR_DOMXML_TPM_TARGET) != 0 &&
-            (access(path, F_OK) == 0 || errno != ENOENT)) {
+    if (QUIETLY(kmr_ctl_replica_history_read(vm, &history)) != 0) {
+        return true;
+    }
+    KMR_CTL_EACH_IMAGE(image, history.images)
+    {
+        if (image->kind == KMR_CTL_IMAGE_DISK &&
+            strcmp(image->name, KMR_DOMXML_TPM_TARGET) != 0 &&
+            (access(image->path, F_OK) == 0 || errno != ENOENT)) {
             return true;
         }
     }
     return false;
 }
 
-/* Sends "undefine VM" to kemarid, and notes in `result` if that knew the VM. */
+/* Sends "undefine VM" to kemarid, and notes in `reply` if that knew the VM. */
 static kmr_err tell(const char *vm, const char *first, const char *second,
-                    json_t *result)
+                    struct records_reply *reply)
 {
-    json_auto_t *reply = NULL;
-    int err = kmr_ctl_client_call(KMR_ARGV("undefine", vm, first, second),
-                                  KMR_CTL_CLIENT_WAIT_MS, &reply);
+    json_auto_t *json = NULL;
 
-    json_object_update(result, reply);
-    return err;
+    TRY(kmr_ctl_client_call(KMR_ARGV("undefine", vm, first, second),
+                            KMR_CTL_CLIENT_WAIT_MS, &json));
+    reply->known = kmr_ctl_json_bool(json, "known");
+    return 0;
 }
 
-static kmr_err forget_here(const char *vm, const char *resource, json_t *result)
+static kmr_err forget_here(const struct records_request *request,
+                           struct records_reply *reply)
 {
-    bool keep = has_images(vm);
-    int err = tell(vm, keep ? NULL : "--history", NULL, result);
+    bool keep = has_images(request->vm);
 
-    if (!err && kmr_text_is_name(resource)) {
-        err = delete_files(resource, RESOURCE, 0);
+    TRY(tell(request->vm, keep ? NULL : "--history", NULL, reply));
+    if (kmr_text_is_name(request->resource)) {
+        TRY(delete_files(request->resource, RESOURCE, 0));
     }
-    if (err) {
-        return err;
-    }
-    return delete_files(vm, 0, RESOURCE | (keep ? HISTORY : 0));
+    return delete_files(request->vm, 0, RESOURCE | (keep ? HISTORY : 0));
 }
 
-static kmr_err delete_history_here(const char *vm)
+static kmr_err delete_history(const char *vm)
 {
     if (!kmr_ctl_records_has_history(vm)) {
         return 0;
     }
-    TRY(tell(vm, "--dry-run", "--history", NULL));
+    TRY(tell(vm, "--dry-run", "--history", &(struct records_reply){}));
     return delete_files(vm, HISTORY, 0);
 }
 
-/* kemarid inspects the replica when it gets the record, so the files lead. */
-static kmr_err rename_here(const char *vm, const char *to, const char *resource)
+/* The images may also have a history under a former name. */
+static kmr_err accept_here(const struct records_request *request)
 {
-    g_autofree char *copy = g_strconcat("copy=", to, NULL);
-    g_autofree char *id = g_strconcat("resource=", resource, NULL);
+    KMR_CTL_SCRATCH_SCOPE;
+    const struct kmr_ctl_domain *domain = kmr_ctl_domain_try(request->xml);
+    struct kmr_ctl_replica_history history;
+    const char *former = NULL;
 
-    if (!kmr_text_is_name(to)) {
+    TRY(delete_history(request->vm));
+    if (!domain || !*kmr_ctl_replica_history_others(request->vm)) {
+        return 0;
+    }
+    TRY(kmr_ctl_replica_history_lock(request->vm, LOCK_TIMEOUT_MS, &history));
+    TRY(kmr_ctl_replica_history_follow(&history, domain, &former));
+    return delete_history(request->vm);
+}
+
+/* kemarid inspects the replica when it gets the record, so the files lead. */
+static kmr_err rename_here(const struct records_request *request,
+                           struct records_reply *reply)
+{
+    if (!kmr_text_is_name(request->to)) {
         return kmr_ctl_fail(-EINVAL, "invalid VM name");
     }
     for (size_t i = 0; i < G_N_ELEMENTS(files); i++) {
-        g_autofree char *old = path_of(&files[i], vm);
-        g_autofree char *new = path_of(&files[i], to);
+        const char *old = path_of(&files[i], request->vm);
 
-        if ((files[i].flags & FOLLOWS) && rename(old, new) != 0 &&
+        if ((files[i].flags & FOLLOWS) &&
+            rename(old, path_of(&files[i], request->to)) != 0 &&
             errno != ENOENT) {
             return kmr_ctl_error_file("rename", old, -errno);
         }
     }
     kmr_file_sync(STATE_DIR);
-    return tell(vm, copy, id, NULL);
+    return tell(request->vm, kmr_ctl_text("copy=%s", request->to),
+                kmr_ctl_text("resource=%s", request->resource), reply);
 }
 
-static kmr_err check_unused_here(const char *vm, json_t *result)
+static kmr_err check_unused_here(const char *vm, struct records_reply *reply)
 {
-    struct kmr_ctl_local_domain domain = { 0 };
-    int err = tell(vm, "--dry-run", NULL, result);
+    struct kmr_ctl_local_domain domain = {};
+    int err = tell(vm, "--dry-run", NULL, reply);
 
-    if (err > 0 || kmr_ctl_json_bool(result, "known") ||
-        kmr_ctl_records_has_history(vm)) {
+    if (err > 0 || reply->known || kmr_ctl_records_has_history(vm)) {
         return kmr_ctl_fail(-EEXIST,
                             "an earlier VM %s has left records; delete "
                             "its images, and run: kemarictl undefine %s",
                             vm, vm);
     }
-    if (!err && !kmr_ctl_settings()->vote_only) {
-        err = kmr_ctl_local_domain_get(vm, &domain);
+    if (err || kmr_ctl_settings()->vote_only) {
+        return err;
     }
-    return !domain.persistent && domain.state == KMR_CTL_RUN_OFF
-               ? err
-               : kmr_ctl_fail(-EEXIST, "libvirt has a domain %s", vm);
+    TRY(kmr_ctl_local_domain_get(vm, &domain));
+    if (domain.persistent || domain.state != KMR_CTL_RUN_OFF) {
+        return kmr_ctl_fail(-EEXIST, "libvirt has a domain %s", vm);
+    }
+    return 0;
 }
 
-json_t *kmr_ctl_records_node(G_GNUC_UNUSED const char *node,
-                             const json_t *request)
+static kmr_err records_run(const struct records_request *request,
+                           struct records_reply *reply)
 {
-    const char *vm = kmr_ctl_json_str(request, "vm");
-    const char *resource = kmr_ctl_json_str(request, "resource");
-    g_autofree char *error = NULL;
-    json_t *result = json_object();
-    int err;
-
-    if (!kmr_text_is_name(vm)) {
-        err = CATCH(&error, kmr_ctl_fail(-EINVAL, "invalid VM name"));
-    } else if (kmr_ctl_json_is(request, "op", "forget")) {
-        err = CATCH(&error, forget_here(vm, resource, result));
-    } else if (kmr_ctl_json_is(request, "op", "rename")) {
-        err = CATCH(&error,
-                    rename_here(vm, kmr_ctl_json_str(request, "to"), resource));
-    } else if (kmr_ctl_json_is(request, "op", "accept")) {
-        err = CATCH(&error, delete_history_here(vm));
-    } else if (kmr_ctl_json_is(request, "op", "unused")) {
-        err = CATCH(&error, check_unused_here(vm, result));
-    } else {
-        g_autofree char *copy =
-            g_strconcat("copy=", kmr_ctl_json_str(request, "to"), NULL);
-
-        err = CATCH(&error, tell(vm, "--dry-run", copy, result));
+    if (!kmr_text_is_name(request->vm)) {
+        return kmr_ctl_fail(-EINVAL, "invalid VM name");
     }
-    json_object_update_new(result, json_pack("{s:i, s:s*}", "code", err,
-                                             "error", err ? error : NULL));
-    return result;
+    if (strcmp(request->op, "forget") == 0) {
+        return forget_here(request, reply);
+    }
+    if (strcmp(request->op, "rename") == 0) {
+        return rename_here(request, reply);
+    }
+    if (strcmp(request->op, "accept") == 0) {
+        return accept_here(request);
+    }
+    if (strcmp(request->op, "unused") == 0) {
+        return check_unused_here(request->vm, reply);
+    }
+    return tell(request->vm, "--dry-run", kmr_ctl_text("copy=%s", request->to),
+                reply);
 }
 
 /* ---- All nodes ---- */
 
-kmr_err kmr_ctl_records_check_nodes(void)
+static const char **all_nodes(const struct kmr_ctl_vm *vm)
 {
-    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
-    g_autoptr(xmlDoc) doc = NULL;
-    char node[KMR_NODE_MAX];
+    const char **nodes = NULL;
 
+    KMR_XML_EACH(node, vm->cluster.config, "nodes/node[not(@type='remote')]") {
+        KMR_CTL_APPEND(nodes, kmr_ctl_xml_str(node, "@uname"));
+    }
+    return nodes;
+}
+
+kmr_err kmr_ctl_records_check_nodes(const struct kmr_ctl_vm *vm)
+{
     if (geteuid() != 0) {
         return kmr_ctl_fail(-EPERM, "only root can reach the other nodes");
     }
-    TRY(kmr_ctl_client_get_status(NULL, &status));
-    TRY(kmr_ctl_cib_query("/cib/configuration/nodes/node[not(@type='remote')]",
-                          &doc));
-    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
-         n = xmlNextElementSibling(n)) {
-        kmr_xml_prop(n, "uname", node, sizeof(node));
-        if (!kmr_info_contains(status->nodes, node)) {
+    TRY(kmr_ctl_cluster_require(&vm->cluster, KMR_CTL_CLUSTER_STATUS));
+    KMR_INFO_EACH(node, all_nodes(vm)) {
+        if (!kmr_info_contains(vm->cluster.status->nodes, node)) {
             return kmr_ctl_fail(-EHOSTDOWN, "%s or its kemarid is offline",
                                 node);
         }
     }
-    return kmr_ctl_client_may_have_0_2()
-               ? kmr_ctl_fail(-EPROTO, "a node still runs Kemari 0.2")
-               : 0;
+    return 0;
 }
 
 /*
- * Runs `op` on all nodes, and again while one is busy. With `until_unknown`,
- * also while one has known the VM.
+ * Runs `op` on all nodes, and again while one is busy. A kemarid that restarts
+ * may learn a forgotten VM again, so that ends only when none has known it.
  */
-static kmr_err run(const char *op, json_t *request, bool until_unknown)
+static kmr_err run(const struct kmr_ctl_vm *vm, const char *op,
+                   struct records_request request)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = SETTLE_TIMEOUT_MS };
-    g_autofree char *busy = NULL;
+    const char *busy = NULL;
 
-    json_object_set_new(request, "op", json_string(op));
+    request.op = op;
+    request.vm = vm->name;
     while (kmr_ctl_wait_next(&wait)) {
-        json_auto_t *results = NULL;
-        int err = kmr_ctl_nodes_run("records", request, &results);
-        const char *node;
-        json_t *result;
+        struct records_answer **answers = NULL;
 
-        g_clear_pointer(&busy, g_free);
-        json_object_foreach(results, node, result) {
-            int code = (int)kmr_ctl_json_int(result, "code");
-
-            if (code != 0 && code != EX_TEMPFAIL) {
-                return kmr_ctl_fail(-EIO, "%s: %s", node,
-                                    kmr_ctl_json_str(result, "error"));
+        TRY(KMR_CTL_CALL_EACH(records, all_nodes(vm), &request, &answers));
+        busy = NULL;
+        KMR_INFO_EACH(answer, answers) {
+            if (answer->err && answer->err != EX_TEMPFAIL) {
+                return kmr_ctl_fail(-EIO, "%s",
+                                    kmr_ctl_task_blame(answer->node,
+                                                       answer->error));
             }
-            if (!busy && (code != 0 || (until_unknown &&
-                                        kmr_ctl_json_bool(result, "known")))) {
-                busy = g_strdup(node);
+            if (answer->err ||
+                (answer->reply.known && strcmp(op, "forget") == 0)) {
+                busy = answer->node;
             }
         }
         if (!busy) {
-            return err;
+            return 0;
         }
     }
     return kmr_ctl_fail(-EBUSY,
                         "kemarid on %s still works on the VM; see there: "
                         "kemarictl status %s",
-                        busy, kmr_ctl_json_str(request, "vm"));
+                        busy, vm->name);
 }
 
-kmr_err kmr_ctl_records_check_unused(const char *vm)
+kmr_err kmr_ctl_records_check_unused(const struct kmr_ctl_vm *vm)
 {
-    json_auto_t *request = json_pack("{s:s}", "vm", vm);
-
-    return run("unused", request, false);
+    return run(vm, "unused", (struct records_request){});
 }
 
-/* Returns the ID that the resource had, or NULL if another has it by now. */
-static const char *former_id(const struct kmr_ctl_vm *vm)
+/* Returns the ID that the resource had, or "" if another has it by now. */
+static const char *former_id(const struct kmr_ctl_vm *vm, const xmlNode *config)
 {
-    const char *id = vm->resource.id[0]      ? vm->resource.id
-                     : vm->pair->resource[0] ? vm->pair->resource
-                                             : vm->name;
-    g_autofree char *used =
-        g_strdup_printf("configuration/resources//*[@id='%s']", id);
+    const char *id = vm->resource.id[0] ? vm->resource.id : vm->pair->resource;
 
-    return kmr_text_is_name(id) && QUIETLY(kmr_ctl_cib_test(used)) == 0 ? id
-                                                                        : NULL;
+    if (!*id) {
+        id = vm->name;
+    }
+    return kmr_text_is_name(id) &&
+                   !kmr_xml_findf(config, "resources//*[@id='%s']", id)
+               ? id
+               : "";
 }
 
 /*
  * Pacemaker keeps the history of a deleted clone, and 2.1.5 keeps a deleted
  * attribute with an empty value. Neither does harm, so a failure is ignored.
  */
-static void clear_status(const char *vm, const char *id)
+static void clear_status(const xmlNode *cib, const char *vm, const char *id)
 {
-    g_autofree char *history =
-        g_strdup_printf("status//lrm_resource[@id='%s']", id ? id : "");
-    g_autoptr(GString) path = g_string_new("*//nvpair[@value=''][");
+    const char *of_resource = "";
 
-    if (id && QUIETLY(kmr_ctl_cib_test(history)) > 0) {
-        QUIETLY(kmr_ctl_cluster_reprobe(id, NULL));
+    if (*id) {
+        if (kmr_xml_findf(cib, "status//lrm_resource[@id='%s']", id)) {
+            QUIETLY(kmr_ctl_cluster_reprobe(id, NULL));
+        }
+        of_resource = kmr_ctl_text("@name='master-%s' or "
+                                   "starts-with(@name, 'fail-count-%s#') or "
+                                   "starts-with(@name, 'last-failure-%s#') or ",
+                                   id, id, id);
     }
-    if (id) {
-        g_string_append_printf(path,
-                               "@name='master-%s' or "
-                               "starts-with(@name, 'fail-count-%s#') or "
-                               "starts-with(@name, 'last-failure-%s#') or ",
-                               id, id, id);
-    }
-    g_string_append_printf(path, "starts-with(@name, 'kemari-%s-')]", vm);
-    QUIETLY(kmr_ctl_cluster_drop_status(path->str));
+    QUIETLY(kmr_ctl_cluster_drop_status(
+        kmr_ctl_text("*//nvpair[@value=''][%sstarts-with(@name, 'kemari-%s-')]",
+                     of_resource, vm)));
 }
 
 /*
  * A node is at rest only if its peers have reported that they are, and one that
- * has forgotten the VM reports nothing. So all are asked first. A kemarid that
- * restarts meanwhile may learn the VM again, so all are asked last, too.
+ * has forgotten the VM reports nothing. So all are asked first.
  */
 kmr_err kmr_ctl_records_forget(const struct kmr_ctl_vm *vm)
 {
-    const char *id = former_id(vm);
-    json_auto_t *request =
-        json_pack("{s:s, s:s*}", "vm", vm->name, "resource", id);
-    int err = run("check", request, false);
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster now = {};
+    struct records_request request = {};
 
-    if (!err) {
-        clear_status(vm->name, id);
-        err = run("forget", request, true);
-    }
-    return err;
+    TRY(run(vm, "check", request));
+    TRY(kmr_ctl_cluster_load(&now, KMR_CTL_CLUSTER_CIB));
+    request.resource = former_id(vm, now.config);
+    clear_status(now.cib, vm->name, request.resource);
+    return run(vm, "forget", request);
 }
 
 kmr_err kmr_ctl_records_rename(const struct kmr_ctl_vm *vm, const char *to,
                                const char *resource)
 {
-    json_auto_t *request = json_pack("{s:s, s:s, s:s}", "vm", vm->name, "to",
-                                     to, "resource", resource);
-    int err = run("check", request, false);
+    struct records_request request = { .to = to, .resource = resource };
 
-    err = err ? err : run("rename", request, false);
-    if (err) {
-        return err;
-    }
+    TRY(run(vm, "check", request));
+    TRY(run(vm, "rename", request));
     return kmr_ctl_records_forget(vm);
 }
 
-kmr_err kmr_ctl_records_accept_images(const struct kmr_ctl_vm *vm)
+kmr_err kmr_ctl_records_accept_images(const struct kmr_ctl_vm *vm,
+                                      const char *xml)
 {
-    json_auto_t *request = json_pack("{s:s}", "vm", vm->name);
+    struct records_request request = { .vm = vm->name, .xml = xml };
 
     if (vm->generation > 0) {
         return vm->replicated ? kmr_ctl_vm_choose_replica(vm) : 0;
     }
     /* The history of another host's deleted image would block the boot. */
-    return QUIETLY(kmr_ctl_records_check_nodes()) == 0
-               ? run("accept", request, false)
-               : delete_history_here(vm->name);
+    return QUIETLY(kmr_ctl_records_check_nodes(vm)) == 0
+               ? run(vm, "accept", request)
+               : accept_here(&request);
 }

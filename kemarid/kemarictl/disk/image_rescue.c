@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Copies a deleted image back. See image_rescue.h. */
+#include "kemarictl/disk/image_rescue.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/sendfile.h>
+#include <sys/stat.h>
+
+#include "common/safepath.h"
+#include "kemarictl/disk/replica_history.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/util/wait.h"
+
+#define LATE_WRITE_TIMEOUT_MS 5000u
+#define LOCK_TIMEOUT_MS 60000u
+
+/* A killed QEMU's locks last as long as its writes in flight. */
+static void wait_for_late_writes(int fd)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = LATE_WRITE_TIMEOUT_MS };
+
+    while (kmr_ctl_wait_next(&wait)) {
+        struct flock lock = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
+
+        if (fcntl(fd, F_OFD_GETLK, &lock) != 0 || lock.l_type == F_UNLCK) {
+            return;
+        }
+    }
+}
+
+/* Copies all but the holes. Returns false, with errno, if that fails. */
+static bool copy_data(int from, int to)
+{
+    off_t at = lseek(from, 0, SEEK_DATA);
+
+    for (; at >= 0; at = lseek(from, at, SEEK_DATA)) {
+        off_t end = lseek(from, at, SEEK_HOLE);
+
+        if (end < 0 || lseek(to, at, SEEK_SET) < 0 ||
+            sendfile(to, from, &at, (size_t)(end - at)) <= 0) {
+            return false;
+        }
+    }
+    return errno == ENXIO;
+}
+
+/* The copy has no name until it is complete, and replaces no file. */
+static kmr_err copy_to(int from, const char *path, const char **ret_path)
+{
+    g_autofree char *parent = g_path_get_dirname(path);
+    g_autofree char *name = g_path_get_basename(path);
+    KMR_CTL_FD_AUTO int directory = -1, to = -1;
+    const char *suffix = "";
+    struct stat file;
+
+    g_mkdir_with_parents(parent, 0755);
+    directory = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
+    if (directory < 0) {
+        return kmr_ctl_error_file("open", parent, directory);
+    }
+    to = openat(directory, ".", O_WRONLY | O_TMPFILE | O_CLOEXEC, 0600);
+    if (to < 0 || fstat(from, &file) != 0 || !copy_data(from, to) ||
+        ftruncate(to, file.st_size) != 0 ||
+        fchown(to, file.st_uid, file.st_gid) != 0 ||
+        fchmod(to, file.st_mode & ACCESSPERMS) != 0 || fsync(to) != 0) {
+        return kmr_ctl_error_file("write", path, -errno);
+    }
+    if (faccessat(directory, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0) {
+        suffix = ".rescued";
+    }
+    *ret_path = kmr_ctl_text("%s%s", path, suffix);
+    if (linkat(AT_FDCWD, KMR_CTL_FD_PATH(to), directory,
+               kmr_ctl_text("%s%s", name, suffix), AT_SYMLINK_FOLLOW) != 0 ||
+        fsync(directory) != 0) {
+        return kmr_ctl_error_file("create", *ret_path, -errno);
+    }
+    return 0;
+}
+
+/* Gets the record of the open image `name`, if that is the file `from`. */
+static kmr_err find_record(struct kmr_ctl_replica_history *history,
+                           const char *name, int from,
+                           struct kmr_ctl_image **ret_image)
+{
+    struct kmr_ctl_image *image =
+        kmr_ctl_replica_images_find(history->images, name);
+
+    if (!history->meta.open || !image ||
+        image->id != kmr_imagewatch_stat(KMR_CTL_FD_PATH(from)).id) {
+        return kmr_ctl_fail(-ESTALE,
+                            "that file is not the replica's open image %s",
+                            name);
+    }
+    *ret_image = image;
+    return 0;
+}
+
+kmr_err kmr_ctl_image_rescue(const char *vm, const char *name, const char *from,
+                             const char **ret_path)
+{
+    KMR_CTL_FD_AUTO int fd = open(from, O_RDONLY | O_CLOEXEC);
+    struct kmr_ctl_replica_history history;
+    struct kmr_ctl_image *image = NULL;
+    struct stat file;
+
+    *ret_path = NULL;
+    if (fd < 0 || fstat(fd, &file) != 0) {
+        return kmr_ctl_error_file("open", from, -errno);
+    }
+    if (file.st_nlink > 0) {
+        return 0;
+    }
+    TRY(kmr_ctl_replica_history_lock(vm, LOCK_TIMEOUT_MS, &history));
+    TRY(find_record(&history, name, fd, &image));
+    wait_for_late_writes(fd);
+    TRY(copy_to(fd, image->path, ret_path));
+    kmr_ctl_replica_images_stamp_at(image, *ret_path,
+                                    kmr_imagewatch_stat(*ret_path), true);
+    return kmr_ctl_replica_history_save(&history);
+}

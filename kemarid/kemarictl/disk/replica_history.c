@@ -1,0 +1,280 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads, writes and finds a replica's history. See replica_history.h. */
+#include "kemarictl/disk/replica_history.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/file.h"
+#include "common/format.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/util/wait.h"
+#include "state/replicajson.h"
+
+#define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
+#define SUFFIX ".replica"
+#define FORMAT_VERSION 1
+#define FOLLOW_TIMEOUT_MS 2000u
+/* kemarid's inspection of a changed disk takes seconds. */
+#define RESTORE_TIMEOUT_MS 120000u
+
+/* ---- The file ---- */
+
+const char *kmr_ctl_replica_history_path(const char *vm)
+{
+    return kmr_ctl_text(STATE_DIR "/%s" SUFFIX, vm);
+}
+
+static const char *format(const struct kmr_ctl_replica_history *history)
+{
+    const struct kmr_ctl_restore_mark *mark = &history->restore;
+    json_auto_t *json =
+        json_pack("{s:i, s:o, s:o}", KMR_FORMAT_KEY, FORMAT_VERSION, "meta",
+                  kmr_metadata_to_json(&history->meta), "images",
+                  kmr_ctl_replica_images_write(history->images));
+
+    kmr_json_set_u64(json, "alive", history->alive_ns);
+    if (mark->process.pid != 0) {
+        json_t *restore = json_pack("{s:i, s:b}", "pid", (int)mark->process.pid,
+                                    "whole", mark->whole);
+
+        kmr_json_set_u64(restore, "start", mark->process.start);
+        kmr_json_set_u64(restore, "stamps", mark->stamps);
+        json_object_set_new(json, "restore", restore);
+    }
+    return kmr_ctl_keep(json_dumps(json, JSON_INDENT(1)), free);
+}
+
+static void parse(const json_t *json, struct kmr_ctl_replica_history *history)
+{
+    const json_t *restore = json_object_get(json, "restore");
+
+    history->exists = true;
+    history->meta = kmr_metadata_from_json(json_object_get(json, "meta"));
+    history->images =
+        kmr_ctl_replica_images_read(json_object_get(json, "images"));
+    history->alive_ns = kmr_json_u64(json, "alive");
+    history->restore = (struct kmr_ctl_restore_mark){
+        .process = { .pid = (pid_t)kmr_ctl_json_int(restore, "pid"),
+                     .start = kmr_json_u64(restore, "start") },
+        .whole = kmr_ctl_json_bool(restore, "whole"),
+        .stamps = kmr_json_u64(restore, "stamps"),
+    };
+}
+
+kmr_err kmr_ctl_replica_history_read(
+    const char *vm, struct kmr_ctl_replica_history *ret_history)
+{
+    const char *path = kmr_ctl_replica_history_path(vm);
+    struct kmr_ctl_replica_history history = { .vm = vm };
+    g_autofree char *text = NULL, *refusal = NULL;
+    g_autoptr(GError) error = NULL;
+    json_auto_t *json = NULL;
+    gsize size;
+
+    if (g_file_get_contents(path, &text, &size, &error)) {
+        json = json_loadb(text, size, 0, NULL);
+    } else if (!g_error_matches(error, G_FILE_ERROR, G_FILE_ERROR_NOENT)) {
+        return kmr_ctl_fail(-EIO, "%s", error->message);
+    }
+    if (kmr_format_check_json(path, json, FORMAT_VERSION, &refusal) != 0) {
+        return kmr_ctl_fail(-EPROTO, "%s", refusal);
+    }
+    if (json_is_object(json_object_get(json, "images"))) {
+        parse(json, &history);
+    }
+    history.saved = format(&history);
+    *ret_history = history;
+    return 0;
+}
+
+static void unlock(void *fd)
+{
+    close(*(int *)fd);
+    g_free(fd);
+}
+
+kmr_err kmr_ctl_replica_history_lock(
+    const char *vm, uint32_t timeout_ms,
+    struct kmr_ctl_replica_history *ret_history)
+{
+    const char *path = kmr_ctl_text(KMR_CTL_RUN_DIR "/%s" SUFFIX ".lock", vm);
+    const struct flock lock = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
+    struct kmr_ctl_wait wait = { .timeout_ms = timeout_ms };
+    int fd;
+
+    g_mkdir_with_parents(KMR_CTL_RUN_DIR, 0755);
+    fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
+    if (fd < 0) {
+        return kmr_ctl_error_file("open", path, -errno);
+    }
+    kmr_ctl_keep(g_memdup2(&fd, sizeof(fd)), unlock);
+    while (kmr_ctl_wait_next(&wait)) {
+        if (fcntl(fd, F_OFD_SETLK, &lock) == 0) {
+            return kmr_ctl_replica_history_read(vm, ret_history);
+        }
+    }
+    /* A child of kemarid that has timed out may still be blocked on a disk. */
+    return kmr_ctl_fail(-EBUSY, "an earlier inspection of the disk images is "
+                                "still running");
+}
+
+kmr_err kmr_ctl_replica_history_save(struct kmr_ctl_replica_history *history)
+{
+    const char *text = format(history);
+    int err;
+
+    if (strcmp(text, history->saved) == 0) {
+        return 0;
+    }
+    err = kmr_file_replace(STATE_DIR, kmr_ctl_text("%s" SUFFIX, history->vm),
+                           text);
+    if (err) {
+        return kmr_ctl_error_file("write",
+                                  kmr_ctl_replica_history_path(history->vm),
+                                  err);
+    }
+    history->saved = text;
+    return 0;
+}
+
+/* ---- Another name ---- */
+
+char **kmr_ctl_replica_history_others(const char *vm)
+{
+    g_auto(GStrv) files = kmr_file_list(STATE_DIR);
+    g_autoptr(GStrvBuilder) names = g_strv_builder_new();
+
+    for (char **file = files; *file; file++) {
+        if (g_str_has_suffix(*file, SUFFIX)) {
+            (*file)[strlen(*file) - strlen(SUFFIX)] = '\0';
+            if (strcmp(*file, vm) != 0) {
+                g_strv_builder_add(names, *file);
+            }
+        }
+    }
+    return kmr_ctl_keep(g_strv_builder_end(names), (GDestroyNotify)g_strfreev);
+}
+
+/* Returns true if `history` records an image that `domain` writes to. */
+static bool shares_image(const struct kmr_ctl_replica_history *history,
+                         const struct kmr_ctl_domain *domain)
+{
+    KMR_CTL_EACH_WRITABLE(disk, domain) {
+        uint64_t id = disk->path ? kmr_imagewatch_stat(disk->path).id : 0;
+
+        KMR_CTL_EACH_IMAGE(image, id != 0 ? history->images : NULL)
+        {
+            if (image->kind == KMR_CTL_IMAGE_DISK &&
+                (image->id == id || strcmp(image->path, disk->path) == 0)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Swaps two VMs' files, of which either may be missing. */
+static kmr_err swap_files(const char *vm, const char *other, const char *suffix)
+{
+    const char *a = kmr_ctl_text(STATE_DIR "/%s%s", vm, suffix);
+    const char *b = kmr_ctl_text(STATE_DIR "/%s%s", other, suffix);
+
+    if (renameat2(AT_FDCWD, a, AT_FDCWD, b, RENAME_EXCHANGE) == 0 ||
+        (errno == ENOENT && rename(b, a) == 0) ||
+        (errno == ENOENT && rename(a, b) == 0) || errno == ENOENT) {
+        return 0;
+    }
+    return kmr_ctl_error_file("rename", b, -errno);
+}
+
+/*
+ * Takes the history that has the name `former`. The present one gets that name,
+ * where its own VM will find it.
+ */
+static kmr_err take(struct kmr_ctl_replica_history *history, const char *former)
+{
+    struct kmr_ctl_replica_history other;
+
+    TRY(kmr_ctl_replica_history_lock(former, FOLLOW_TIMEOUT_MS, &other));
+    if (other.meta.open) {
+        return kmr_ctl_fail(-EBUSY,
+                            "its images are in use by the VM %s, which "
+                            "has the same UUID",
+                            former);
+    }
+    TRY(swap_files(history->vm, former, SUFFIX));
+    TRY(swap_files(history->vm, former, ".mismatches"));
+    kmr_file_sync(STATE_DIR);
+    return kmr_ctl_replica_history_read(history->vm, history);
+}
+
+kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
+                                       const struct kmr_ctl_domain *domain,
+                                       const char **ret_former)
+{
+    uint64_t vm = kmr_replica_id(domain->uuid);
+    struct kmr_ctl_replica_history stale = {};
+
+    *ret_former = NULL;
+    if (history->meta.vm == vm) {
+        return 0;
+    }
+    for (char **name = kmr_ctl_replica_history_others(history->vm); *name;
+         name++) {
+        struct kmr_ctl_replica_history other;
+
+        if (QUIETLY(kmr_ctl_replica_history_read(*name, &other)) != 0 ||
+            !shares_image(&other, domain)) {
+            continue;
+        }
+        if (other.meta.vm == vm) {
+            TRY(take(history, *name));
+            *ret_former = *name;
+            return 0;
+        }
+        if (other.meta.outdated && !other.meta.open) {
+            stale = other;
+        }
+    }
+    /* A new UUID makes a stale replica no better. Its VM keeps the file. */
+    if (stale.exists && !history->exists) {
+        stale.vm = history->vm;
+        *history = stale;
+    }
+    return 0;
+}
+
+/* ---- A restore ---- */
+
+static kmr_err set_mark(const char *vm, struct kmr_ctl_restore_mark mark)
+{
+    KMR_CTL_SCRATCH_SCOPE;
+    struct kmr_ctl_replica_history history;
+
+    TRY(kmr_ctl_replica_history_lock(vm, RESTORE_TIMEOUT_MS, &history));
+    history.restore = mark;
+    /* Without a history, the images are unknown data in any case. */
+    return history.exists ? kmr_ctl_replica_history_save(&history) : 0;
+}
+
+kmr_err kmr_ctl_replica_history_begin_restore(const char *vm, bool whole)
+{
+    struct kmr_ctl_restore_mark mark = { .whole = whole };
+    int err = kmr_proc_read(getpid(), &mark.process);
+
+    if (err) {
+        return kmr_ctl_error_file("read", "/proc/self/stat", err);
+    }
+    return set_mark(vm, mark);
+}
+
+kmr_err kmr_ctl_replica_history_end_restore(const char *vm)
+{
+    return set_mark(vm, (struct kmr_ctl_restore_mark){});
+}

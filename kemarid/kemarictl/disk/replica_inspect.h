@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DISK_REPLICA_INSPECT_H
+#define KMR_KEMARICTL_DISK_REPLICA_INSPECT_H
+
+/*
+ * Compares the images that a definition names with those that the replica's
+ * history records (replica_images.h), so that kemarid neither boots from nor
+ * overwrites data that it does not know. The functions block.
+ */
+
+#include "common/info.h"
+#include "core/replica.h"
+#include "kemarictl/disk/replica_images.h"
+
+struct kmr_ctl_inspection {
+    struct kmr_ctl_image *found, *recorded;
+    bool exclusive; /* An image that a QEMU has locked is an error. */
+    /* These are the results. */
+    const char *changed_path; /* of the image that is worst off, or NULL */
+    const char *locked_path;  /* of an image that a process uses, or NULL */
+};
+
+/*
+ * Stamps the images that were found, and fills in `replica` except for `meta`
+ * and `defined_vm`. If an image cannot be used, only `change` is set.
+ */
+kmr_err kmr_ctl_replica_inspect(struct kmr_ctl_inspection *inspection,
+                                struct kmr_replica *replica);
+
+/*
+ * Says how each image differs from its record, also after an inspection that
+ * has failed. Returns a new array of struct kmr_info_image.
+ */
+json_t *kmr_ctl_replica_inspect_findings(
+    const struct kmr_ctl_inspection *inspection);
+
+#endif
