@@ -14,7 +14,8 @@
 /* One state of the cluster during the plan, or after it. */
 struct stage {
     xmlNode *cib;
-    struct kmr_ctl_fate **fates;
+    struct kmr_ctl_fate **fates; /* NULL until the scheduler is asked */
+    xmlNode *settled;            /* the CIB after Pacemaker has acted */
 };
 
 static const char *id_in(const xmlNode *cib, const char *vm)
@@ -95,8 +96,12 @@ static bool ask(struct kmr_ctl_evidence *evidence, struct stage *stage)
 {
     char *error = NULL;
 
-    if (!stage->fates &&
-        CATCH(&error, kmr_ctl_schedule_get(stage->cib, &stage->fates)) != 0) {
+    if (stage->fates) {
+        return true;
+    }
+    stage->settled = stage->cib;
+    if (CATCH(&error,
+              kmr_ctl_schedule_settle(&stage->settled, &stage->fates))) {
         evidence->unscheduled = kmr_ctl_keep(error, g_free);
     }
     return !error;
@@ -302,7 +307,7 @@ kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)
     if (evidence->boots &&
         kmr_ctl_plan_find(evidence->plan, KMR_CTL_STOPS, NULL)) {
         find_upsets(evidence, &stage, &anyway);
-        stage.fates = NULL;
+        stage = (struct stage){ .cib = stage.settled };
     }
     KMR_INFO_EACH(boot, evidence->boots) {
         TRY(apply_boot(stage.cib, boot));

@@ -3,15 +3,19 @@
 #include "kemarictl/vm/schedule.h"
 
 #include <errno.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include "core/ocf.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/util/fd.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/task.h"
 
 #define SIMULATE_TIMEOUT_MS 60000u
+#define TRANSITIONS_MAX 3u
 #define CONSTRAINTS "/cib/configuration/constraints"
 /* Without a preferred location, an opt-in cluster would run nothing. */
 #define RESTRICTS \
@@ -97,115 +101,125 @@ void kmr_ctl_schedule_follow(xmlNode *cib, const struct kmr_info_status *status)
 /* ---- The answer ---- */
 
 /* These XPaths select from crm_simulate's output. */
-#define RESOURCES "cluster_status/resources//resource"
-#define INSTANCES RESOURCES "[@id='%s']"
-#define ACTIONS                                                      \
-    "actions/rsc_action[starts-with(concat(@resource, ':'), '%s:')]" \
-    "[not(@blocked='true')]"
-#define PROMOTED "[@role='Promoted' or @role='Master']"
+#define BEFORE "cluster_status/resources"
+#define AFTER "revised_cluster_status/resources"
+#define ACTIONS "actions/rsc_action[not(@blocked='true')]"
+#define ACTIONS_OF ACTIONS "[starts-with(concat(@resource, ':'), '%s:')]"
 /* Unlike "migrate", a "move" reboots a guest. */
-#define RESTARTS "@action='restart' or @action='recover' or @action='move'"
+#define RESTARTS "[@action='restart' or @action='recover' or @action='move']"
 
-/* Returns the node on which an action leaves its instance. */
-static const char *destination_of(const xmlNode *action)
+/* Lists the nodes on which `id` runs, or is promoted if it can be. */
+static const char **list_nodes(const xmlNode *answer, const char *when,
+                               const char *id)
 {
-    const char *node = kmr_ctl_xml_str(action, "@dest");
+    const char **nodes = NULL;
 
-    return *node ? node : kmr_ctl_xml_str(action, "@source | @node");
-}
-
-static void read_promotable(const xmlNode *answer, struct kmr_ctl_fate *fate)
-{
-    const char *id = fate->id;
-    const xmlNode *promotion =
-        kmr_xml_findf(answer, ACTIONS "[@action='promote']", id);
-    const char *stays = kmr_ctl_xml_str(answer,
-                                        INSTANCES PROMOTED
-                                        "/node/@name[not(.=/*/" ACTIONS
-                                        "[@action='demote' or @action='stop']"
-                                        "/@*[name()='source' or "
-                                        "name()='node'])]",
-                                        id, id);
-
-    fate->from = kmr_ctl_xml_str(answer, INSTANCES PROMOTED "/node/@name", id);
-    fate->to = promotion ? destination_of(promotion) : stays;
-    fate->restarts =
-        kmr_xml_findf(answer, ACTIONS "[@source='%s'][" RESTARTS "]", id,
-                      fate->to);
-}
-
-/* The instance that fares worst stands for a whole clone. */
-static void read_plain(const xmlNode *answer, struct kmr_ctl_fate *fate)
-{
-    const char *id = fate->id;
-    const xmlNode *stop = kmr_xml_findf(answer, ACTIONS "[@action='stop']", id);
-    const xmlNode *restart =
-        kmr_xml_findf(answer, ACTIONS "[" RESTARTS "]", id);
-    const xmlNode *other =
-        kmr_xml_findf(answer, ACTIONS "[@action='migrate' or @action='start']",
-                      id);
-
-    fate->from =
-        kmr_ctl_xml_str(answer, INSTANCES "[@active='true']/node/@name", id);
-    fate->to = fate->from;
-    if (stop) {
-        fate->from = destination_of(stop);
-        fate->to = "";
-    } else if (restart) {
-        fate->from = kmr_ctl_xml_str(restart, "@source");
-        fate->to = destination_of(restart);
-        fate->restarts = true;
-    } else if (other && (!*fate->from || kmr_xml_find(other, "@source"))) {
-        fate->to = destination_of(other);
+    KMR_XML_EACH(name, answer,
+                 "%s//resource[@id='%s'][@active='true']"
+                 "[not(ancestor::clone/@multi_state='true') or "
+                 "@role='Promoted' or @role='Master']/node/@name",
+                 when, id) {
+        KMR_CTL_APPEND(nodes, kmr_ctl_xml_str(name, "."));
     }
+    return nodes;
 }
 
-static struct kmr_ctl_fate read_fate(const xmlNode *answer,
-                                     const xmlNode *instance)
+/* Returns the first of `nodes` that is not among `others`, or "". */
+static const char *first_without(const char **nodes, const char **others)
+{
+    KMR_INFO_EACH(node, nodes) {
+        if (!kmr_info_contains(others, node)) {
+            return node;
+        }
+    }
+    return "";
+}
+
+static bool restarts(const xmlNode *answer, const char *id)
+{
+    const char **before = list_nodes(answer, BEFORE, id);
+
+    KMR_XML_EACH(source, answer, ACTIONS_OF RESTARTS "/@source", id) {
+        if (kmr_info_contains(before, kmr_ctl_xml_str(source, "."))) {
+            return true;
+        }
+    }
+    return before && !list_nodes(answer, AFTER, id);
+}
+
+/* `answers` has one for each transition. A clone fares as its worst instance. */
+static struct kmr_ctl_fate read_fate(xmlNode **answers, const xmlNode *instance)
 {
     const char *agent = kmr_ctl_xml_str(instance, "@resource_agent");
     const char *id = kmr_ctl_xml_str(instance, "@id");
+    const char **before = list_nodes(answers[0], BEFORE, id), **after = NULL;
     struct kmr_ctl_fate fate = {
         .id = id,
-        .starts =
-            kmr_xml_findf(answer,
-                          ACTIONS "[@action='start'] | " INSTANCES "[@pending]",
-                          id, id),
+        .starts = kmr_xml_findf(answers[0],
+                                ACTIONS_OF "[@action='start'] | " BEFORE
+                                           "//resource[@id='%s'][@pending]",
+                                id, id),
         .is_guest = g_str_has_suffix(agent, ":kemari:vm") ||
                     g_str_has_suffix(agent, ":VirtualDomain"),
         .is_fence_device = g_str_has_prefix(agent, "stonith:"),
     };
 
-    if (kmr_xml_find(instance, "parent::clone[@multi_state='true']")) {
-        read_promotable(answer, &fate);
-    } else {
-        read_plain(answer, &fate);
+    KMR_INFO_EACH(answer, answers) {
+        fate.restarts |= restarts(answer, id);
+        after = list_nodes(answer, AFTER, id);
+    }
+    fate.from = first_without(before, after);
+    fate.to = first_without(after, before);
+    if (before && !*fate.from) {
+        fate.from = fate.to = before[0];
     }
     return fate;
 }
 
-kmr_err kmr_ctl_schedule_get(const xmlNode *cib,
-                             struct kmr_ctl_fate ***ret_fates)
+/* Simulates one transition, and replaces `*cib` by its result. */
+static kmr_err simulate(xmlNode **cib, xmlNode **ret_answer)
 {
-    g_autofree char *input = kmr_xml_dump(cib->doc, "UTF-8"), *out = NULL;
-    struct kmr_ctl_fate **fates = NULL;
+    KMR_CTL_FD_AUTO int fd = memfd_create("cib", MFD_CLOEXEC);
+    const char *path = kmr_ctl_text("/proc/%d/fd/%d", getpid(), fd);
+    g_autofree char *input = kmr_xml_dump((*cib)->doc, "UTF-8"), *out = NULL;
 
-    if (!kmr_xml_find(cib, "self::*[status][configuration/constraints]")) {
-        return kmr_ctl_fail(-EACCES, "this user cannot read the whole CIB");
-    }
-    if (kmr_ctl_program_run(KMR_ARGV("crm_simulate", "--xml-pipe", "--run",
-                                     "--output-as=xml"),
+    if (kmr_ctl_program_run(KMR_ARGV("crm_simulate", "--xml-pipe", "--simulate",
+                                     "--output-as=xml", "--save-output", path),
                             input, SIMULATE_TIMEOUT_MS, &out) != 0) {
         return -EIO;
     }
-    const xmlNode *answer = keep_root(kmr_xml_parse(out, strlen(out)));
+    xmlNode *answer = keep_root(kmr_xml_parse(out, strlen(out)));
+    xmlNode *next = keep_root(kmr_xml_read_file(path));
 
-    if (!answer) {
+    if (!next || !kmr_xml_find(answer, AFTER)) {
         return kmr_ctl_fail(-EBADMSG, "crm_simulate has printed invalid XML");
     }
-    KMR_XML_EACH(instance, answer, RESOURCES) {
+    *cib = next;
+    *ret_answer = answer;
+    return 0;
+}
+
+kmr_err kmr_ctl_schedule_settle(xmlNode **cib, struct kmr_ctl_fate ***ret_fates)
+{
+    struct kmr_ctl_fate **fates = NULL;
+    xmlNode **answers = NULL;
+
+    if (!kmr_xml_find(*cib, "self::*[status][configuration/constraints]")) {
+        return kmr_ctl_fail(-EACCES, "this user cannot read the whole CIB");
+    }
+    /* One stop can be the reason for another in the next transition. */
+    for (unsigned i = 0; i < TRANSITIONS_MAX; i++) {
+        xmlNode *answer = NULL;
+
+        TRY(simulate(cib, &answer));
+        KMR_CTL_APPEND(answers, answer);
+        if (!kmr_xml_find(answer, ACTIONS)) {
+            break;
+        }
+    }
+    KMR_XML_EACH(instance, answers[0], BEFORE "//resource") {
         if (!KMR_INFO_FIND(fates, id, kmr_ctl_xml_str(instance, "@id"))) {
-            struct kmr_ctl_fate fate = read_fate(answer, instance);
+            struct kmr_ctl_fate fate = read_fate(answers, instance);
 
             KMR_CTL_APPEND_COPY(fates, fate);
         }
@@ -214,10 +228,18 @@ kmr_err kmr_ctl_schedule_get(const xmlNode *cib,
     return 0;
 }
 
+kmr_err kmr_ctl_schedule_get(const xmlNode *cib,
+                             struct kmr_ctl_fate ***ret_fates)
+{
+    return kmr_ctl_schedule_settle(&(xmlNode *){ (xmlNode *)cib }, ret_fates);
+}
+
 const struct kmr_ctl_fate *kmr_ctl_schedule_fate(struct kmr_ctl_fate **fates,
                                                  const char *id)
 {
-    static const struct kmr_ctl_fate unknown = { .id = "", .from = "", .to = "" };
+    static const struct kmr_ctl_fate unknown = { .id = "",
+                                                 .from = "",
+                                                 .to = "" };
     const struct kmr_ctl_fate *fate = KMR_INFO_FIND(fates, id, id);
 
     return fate ? fate : &unknown;

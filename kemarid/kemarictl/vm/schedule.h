@@ -40,6 +40,10 @@ void kmr_ctl_schedule_follow(xmlNode *cib,
 kmr_err kmr_ctl_schedule_get(const xmlNode *cib,
                              struct kmr_ctl_fate ***ret_fates);
 
+/* Does the same, and points `*cib` at a new CIB in which that has happened. */
+kmr_err kmr_ctl_schedule_settle(xmlNode **cib,
+                                struct kmr_ctl_fate ***ret_fates);
+
 /* Returns the fate of `id`. An unknown primitive runs nowhere. */
 const struct kmr_ctl_fate *kmr_ctl_schedule_fate(struct kmr_ctl_fate **fates,
                                                  const char *id);
