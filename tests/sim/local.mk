@@ -42,6 +42,26 @@ tests_sim_hosts_SOURCES = tests/sim/hosts.c kemarid/daemon/demote_stop_intent.c
 tests_sim_hosts_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 tests_sim_hosts_LDADD = tests/sim/libsim.a $(kemari_libs)
 
+# kemarictl and the scheduler for tests/component/test_guard.py
+noinst_PROGRAMS += tests/sim/commands
+tests_sim_commands_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
+tests_sim_commands_LDADD = $(kemarictl_OBJECTS) $(kemarictl_LDADD)
+tests_sim_commands_DEPENDENCIES = kemarictl$(EXEEXT)
+tests_sim_commands_LDFLAGS = $(AM_LDFLAGS) \
+	-Wl,--wrap=main,--wrap=kmr_child_run,--wrap=kmr_child_start \
+	-Wl,--wrap=kmr_ipc_call,--wrap=kmr_ctl_judge_plan \
+	-Wl,--wrap=kmr_ctl_rule_boot,--wrap=kmr_ctl_rule_bystanders \
+	-Wl,--wrap=kmr_ctl_rule_data,--wrap=kmr_ctl_rule_move \
+	-Wl,--wrap=kmr_ctl_rule_nodes,--wrap=kmr_ctl_rule_unique
+
+# It is loaded into a program that has no sanitizer, so it gets no CFLAGS.
+tests/sim/fork_server.so: tests/sim/fork_server.c
+	$(AM_V_CC)$(MKDIR_P) $(@D) && \
+	$(CC) -shared -fPIC -o $@ $(srcdir)/tests/sim/fork_server.c
+EXTRA_tests_sim_commands_DEPENDENCIES = tests/sim/fork_server.so
+EXTRA_DIST += tests/sim/fork_server.c
+CLEANFILES += tests/sim/fork_server.so
+
 # This program needs other bounds, so it compiles the models again.
 noinst_PROGRAMS += tests/sim/site
 tests_sim_site_SOURCES = tests/sim/site.c $(tests_sim_libsim_a_SOURCES)
