@@ -24,6 +24,9 @@
     KMR_INFO_LIST_FUNCTIONS(kmr_info_##type)      \
     struct kmr_info_##type
 
+/* Each struct has its own `source`, so a table calls that member `source_`. */
+#define KMR_INFO_KEY(name) (strcmp(#name, "source_") == 0 ? "source" : #name)
+
 /* ---- The reader ---- */
 
 /* Each of these converts the variable `value`, and allocates from `pool`. */
@@ -43,8 +46,8 @@ static inline const char *kmr_info_read_text(const json_t *json)
     return json_is_string(json) ? json_string_value(json) : "";
 }
 
-#define KMR_INFO_READ_FIELD(name, kind)   \
-    value = json_object_get(json, #name); \
+#define KMR_INFO_READ_FIELD(name, kind)                \
+    value = json_object_get(json, KMR_INFO_KEY(name)); \
     info.name = KMR_INFO_READ_##kind;
 
 #define KMR_INFO_READ_OPTIONAL(name, kind) \
@@ -79,15 +82,16 @@ static inline const char *kmr_info_read_text(const json_t *json)
 #define KMR_INFO_WRITE_LIST(type) kmr_info_##type##_write_list(*value)
 #define KMR_INFO_WRITE_JSON (*value ? json_incref(*value) : json_null())
 
-#define KMR_INFO_WRITE_IF(condition, name, kind)                 \
-    if (condition) {                                             \
-        typeof(&info->name) value = &info->name;                 \
-                                                                 \
-        json_object_set_new(json, #name, KMR_INFO_WRITE_##kind); \
+#define KMR_INFO_WRITE_IF(condition, name, kind)                              \
+    if (condition) {                                                          \
+        typeof(&info->name) value = &info->name;                              \
+                                                                              \
+        json_object_set_new(json, KMR_INFO_KEY(name), KMR_INFO_WRITE_##kind); \
     }
 
 #define KMR_INFO_WRITE_FIELD(name, kind)                                     \
-    KMR_INFO_WRITE_IF(!info->source || json_object_get(info->source, #name), \
+    KMR_INFO_WRITE_IF(!info->source ||                                       \
+                          json_object_get(info->source, KMR_INFO_KEY(name)), \
                       name, kind)
 
 #define KMR_INFO_WRITE_OPTIONAL(name, kind) \

@@ -75,6 +75,7 @@ kemarictl_SOURCES = \
 	%D%/vm/protection.c %D%/vm/protection.h \
 	%D%/vm/records.c %D%/vm/records.h \
 	%D%/vm/schedule.c %D%/vm/schedule.h \
+	%D%/vm/remote.c %D%/vm/remote.h \
 	%D%/vm/scheduler.c %D%/vm/scheduler.h \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
 	%D%/vm/task.c %D%/vm/task.h \
@@ -105,6 +106,7 @@ kemarictl_SOURCES = \
 	%D%/define/host_memory.c %D%/define/host_memory.h \
 	%D%/define/image_users.c %D%/define/image_users.h \
 	%D%/define/import.c \
+	%D%/define/obstacles.c %D%/define/obstacles.h \
 	%D%/define/provision.c %D%/define/provision.h \
 	%D%/define/provision_lvm.c %D%/define/provision_lvm.h \
 	%D%/define/provision_node.c %D%/define/provision_node.h \
@@ -231,8 +233,8 @@ kemarictl_SOURCES = \
 	%D%/helper/ocf_action.c \
 	%D%/helper/off_verdict.c %D%/helper/off_verdict.h \
 	%D%/helper/prepare_boot.c \
-	%D%/helper/prepare_tpm.c %D%/helper/prepare_tpm.h \
-	%D%/helper/qualify.c %D%/helper/qualify.h \
+	%D%/helper/prepare_tpm.c \
+	%D%/helper/qualify.c \
 	%D%/helper/redefined.c \
 	%D%/helper/replica_store.c \
 	%D%/helper/request_fencing.c \

@@ -152,7 +152,7 @@ def forward(*arguments):
             "task": "forward", "request": request | identity})))
 
     identity = {"node": "node1", "id": str(uuid.uuid4())}
-    assert task(args=["vm0", str(DIRECTORY), *arguments])["code"] == 0
+    assert "error" not in task(args=["vm0", str(DIRECTORY), *arguments])
     output, reply = {"stdout": b"", "stderr": b""}, {}
     while "status" not in reply:
         reply = json.loads(task(**{

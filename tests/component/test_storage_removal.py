@@ -51,17 +51,19 @@ def host(workdir, monkeypatch):
     run("umount", TOP)
 
 
-def task(**request):
+def task(name, **request):
     return json.loads(kemarictl("node-task", "node1", input=json.dumps(
-        {"task": "storage", "request": request})))
+        {"task": f"{name}-storage", "request": request})))
 
 
 def test_only_the_files_of_the_vm_are_deleted():
-    assert not task(vm="vm0", hosts={"node2": True})["files"]
-    survey = task(vm="vm0", hosts={"node1": True})
+    survey = task("survey", vm="vm0")
     assert not survey["errors"]
+    elsewhere = survey["storage"] | {"node": "node2"}
+    assert not task("delete", hosts=[elsewhere])["errors"]
+    assert task("survey", vm="vm0") == survey
     for _ in range(2):
-        assert not task(surveys={"node1": survey})["errors"]
+        assert not task("delete", hosts=[survey["storage"]])["errors"]
         assert OTHERS == {str(path.relative_to(TOP)) for path in TOP.rglob("*")
                           if not path.is_dir()}
 
@@ -69,5 +71,5 @@ def test_only_the_files_of_the_vm_are_deleted():
 def test_overlay_with_a_relative_name_is_found():
     run("qemu-img", "create", "-f", "qcow2", "-b", "link", "-F", "raw",
         TOP / "images/template")
-    error, = task(vm="vm0", hosts={"node1": True})["errors"]
+    error, = task("survey", vm="vm0")["errors"]
     assert error.endswith(f"is used by the overlay {TOP}/images/template")

@@ -32,6 +32,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/virtual_domain.h"
 
 /* ---- What rules an adoption out ---- */
@@ -311,13 +312,15 @@ kmr_err kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
                                          KMR_CTL_STORAGE_SHARED));
     plan->provision = (struct kmr_ctl_provision){
         .xml = plan->definition->xml,
+        .hosts = kmr_ctl_nodes_hosts(op->vm.cluster.config, op->vm.name),
         .source = node,
         .replicated = transfer->replicated,
         /* A release that is undone has left its replicas on the hosts. */
         .keep_data = op->vm.unfinished.kind && op->vm.generation > 0,
     };
     TRY(kmr_ctl_provision(&plan->provision));
-    TRY(kmr_ctl_checksum_compare(plan->definition, NULL));
+    TRY(kmr_ctl_checksum_compare(plan->provision.hosts, plan->definition,
+                                 NULL));
     if (plan->method != KMR_CTL_ADOPT_BOOT && !transfer->transient) {
         TRY(kmr_ctl_pending_changes_check(op));
     }

@@ -97,7 +97,7 @@ static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
         return false;
     }
     return node ? strcmp(node, vm->node) == 0
-                : kmr_ctl_nodes_is_first_host(vm->name, vm->node);
+                : kmr_ctl_nodes_is_first_host(&vm->cluster, vm->name);
 }
 
 static kmr_err parse(struct kmr_ctl_operation *op)

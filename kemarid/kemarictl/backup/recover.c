@@ -21,6 +21,7 @@
 #include "kemarictl/util/new_name.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/records.h"
 #include "kemarictl/util/interrupt.h"
 
@@ -229,6 +230,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
     TRY(build_definition(op));
     recovery->provision = (struct kmr_ctl_provision){
         .xml = recovery->definition->xml,
+        .hosts = kmr_ctl_nodes_hosts(op->vm.cluster.config, op->vm.name),
         .source = op->vm.node,
         .replicated = true,
         .sizes = json_object(),

@@ -179,7 +179,7 @@ static bool is_in_charge(G_GNUC_UNUSED const struct kmr_ctl_args *args,
                          const struct kmr_ctl_vm *vm)
 {
     return vm->primary[0] ? vm->runs_here
-                          : kmr_ctl_nodes_is_first_host(vm->name, vm->node);
+                          : kmr_ctl_nodes_is_first_host(&vm->cluster, vm->name);
 }
 
 /* A guest that runs at both sites must wait for no lock, and for no copy. */

@@ -1,274 +1,246 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/*
- * Compares the hosts' copies of an image. A node's task may take only a minute,
- * so each task hashes one chunk.
- */
+/* Compares the hosts' copies of an image; see checksum.h. */
 #include "kemarictl/define/checksum.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 #include "common/safepath.h"
-#include "hypervisor/domxml_disks.h"
-#include "hypervisor/xmltree.h"
 #include "kemarictl/disk/digest.h"
-#include "kemarictl/disk/replica_images.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
+#include "kemarictl/util/fd.h"
 #include "kemarictl/util/progress.h"
-#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/task.h"
 #include "storage/shareddisk.h"
 
-#define CHUNK_BYTES (256 << 20) /* This needs 5 MiB/s. */
-
-/* ---- On each host ---- */
+#define CHUNK_BYTES (256 << 20) /* At 5 MiB/s, this takes a task's minute. */
 
 /* These give a file the same inode number on all nodes. */
 #define CLUSTER_INODES "^(nfs4?|gfs2|ocfs2|ceph)$"
 
-/* Returns what is equal on all nodes only if they share the image. */
-static json_t *identify(const char *node, const char *path)
+/* ---- Copies ---- */
+
+#define HASH_REQUEST(X, OPTIONAL) \
+    X(path, TEXT)                 \
+    X(offset, INT)
+#define HASH_REPLY(X, OPTIONAL)           \
+    X(bytes, INT) /* of the whole file */ \
+    X(sha256, TEXT)
+KMR_CTL_TASK(hash, HASH_REQUEST, HASH_REPLY, .name = "hash-chunk",
+             .since = KMR_CTL_SINCE_0_4);
+
+static kmr_err hash_run(const struct hash_request *request,
+                        struct hash_reply *reply)
 {
-    g_autofree char *identity = NULL, *digest = NULL;
-    struct kmr_shareddisk device;
-    struct kmr_sharedfs fs = { 0 };
-    struct stat status;
+    KMR_CTL_FD_AUTO int fd =
+        kmr_safepath_open(request->path, O_RDONLY | O_NONBLOCK);
+    char *digest = NULL;
+    int err = fd < 0 ? fd
+                     : kmr_ctl_digest_range(fd, request->offset, CHUNK_BYTES,
+                                            &digest);
 
-    if (stat(path, &status) != 0) {
-        return json_pack("{s:i}", "errno", errno);
+    if (err) {
+        return kmr_ctl_fail(err, "%s", strerror(-err));
     }
-    if (kmr_shareddisk_find(path, NULL, &device) == 0) {
-        identity = g_strconcat(device.id, " ", device.media, NULL);
-    } else if (kmr_sharedfs_find(path, NULL, &fs) == 0 &&
-               fs.shared == KMR_SHARED_NO) {
-        identity = g_strconcat("a file of ", node, NULL);
-    } else {
-        identity = g_strdup_printf("%ju", g_regex_match_simple(CLUSTER_INODES,
-                                                               fs.type, 0, 0)
-                                              ? (uintmax_t)status.st_ino
-                                              : 0);
-    }
-    digest = g_compute_checksum_for_string(G_CHECKSUM_SHA256, identity, -1);
-    return json_pack("{s:s}", "identity", digest);
+    reply->bytes = lseek(fd, 0, SEEK_END);
+    reply->sha256 = kmr_ctl_keep(digest, g_free);
+    return 0;
 }
-
-json_t *kmr_ctl_checksum_node(const char *node, const json_t *request)
-{
-    g_autofree char *text = NULL;
-    json_int_t bytes = 0;
-    int fd, err;
-
-    if (!json_object_get(json_object_get(request, "hosts"), node)) {
-        return json_object();
-    }
-    if (json_is_true(json_object_get(request, "identify"))) {
-        return identify(node, kmr_ctl_json_str(request, "path"));
-    }
-    err = fd = kmr_safepath_open(kmr_ctl_json_str(request, "path"),
-                                 O_RDONLY | O_NONBLOCK);
-    if (fd >= 0) {
-        bytes = lseek(fd, 0, SEEK_END);
-        err = kmr_ctl_digest_range(fd, kmr_ctl_json_int(request, "offset"),
-                                   CHUNK_BYTES, &text);
-        close(fd);
-    }
-    return json_pack("{s:i, s:I, s:s*}", "errno", -err, "bytes", bytes,
-                     "sha256", text);
-}
-
-/* ---- In the command ---- */
 
 /* Gets the image's size, and removes the `hosts` that have no copy. */
-static kmr_err compare_chunk(const char *path, json_int_t offset, json_t *hosts,
-                             json_int_t *ret_bytes)
+static kmr_err compare_chunk(const struct hash_request *request,
+                             const char ***hosts, long long *ret_bytes)
 {
-    json_auto_t *request = json_pack("{s:s, s:I, s:O}", "path", path, "offset",
-                                     offset, "hosts", hosts);
-    json_auto_t *results = NULL;
-    const char *node, *first = NULL;
-    json_t *unused;
-    void *next;
+    struct hash_answer **answers = NULL;
+    const struct hash_answer *first = NULL;
 
-    TRY(kmr_ctl_nodes_run("checksum", request, &results));
-    json_object_foreach_safe(hosts, next, node, unused)
-    {
-        const json_t *result = json_object_get(results, node);
-        int code = (int)kmr_ctl_json_int(result, "errno");
-
-        if (offset == 0 && (!result || code == ENOENT)) {
-            printf(result
-                       ? "  %s has no copy yet\n"
-                       : "  warning: %s is offline; it needs an equal copy\n",
-                   node);
-            json_object_del(hosts, node);
-        } else if (code || !json_object_get(result, "sha256")) {
-            return kmr_ctl_fail(-EIO, "%s cannot check %s: %s", node, path,
-                                code ? strerror(code) : "start its kemarid");
-        } else if (!first) {
-            first = node;
-            *ret_bytes = kmr_ctl_json_int(result, "bytes");
-        } else if (!json_equal(result, json_object_get(results, first))) {
+    TRY(KMR_CTL_CALL_EACH(hash, *hosts, request, &answers));
+    *hosts = NULL;
+    KMR_INFO_EACH(answer, answers) {
+        if (request->offset == 0 && answer->offline) {
+            printf("  warning: %s is offline; it needs an equal copy\n",
+                   answer->node);
+            continue;
+        }
+        if (request->offset == 0 && answer->err == -ENOENT) {
+            printf("  %s has no copy yet\n", answer->node);
+            continue;
+        }
+        if (answer->err) {
+            return kmr_ctl_fail(-EIO, "%s cannot check %s: %s", answer->node,
+                                request->path, answer->error);
+        }
+        first = first ? first : answer;
+        if (answer->reply.bytes != first->reply.bytes ||
+            strcmp(answer->reply.sha256, first->reply.sha256) != 0) {
             return kmr_ctl_fail(
                 -EINVAL,
                 "%s differs between %s and %s; copy the right image to all "
                 "hosts",
-                path, first, node);
+                request->path, first->node, answer->node);
         }
+        *ret_bytes = first->reply.bytes;
+        KMR_CTL_APPEND(*hosts, answer->node);
     }
     return 0;
 }
 
-kmr_err kmr_ctl_checksum_compare_file(const char *vm, const char *path)
+kmr_err kmr_ctl_checksum_compare_file(const char **hosts, const char *path)
 {
-    json_auto_t *hosts = NULL;
-    json_int_t bytes = 1;
-    int err = kmr_ctl_nodes_hosts(vm, &hosts);
+    struct hash_request request = { .path = path };
+    long long bytes = 1;
 
     printf("Comparing the hosts' copies of %s\n", path);
-    for (json_int_t at = 0; !err && at < bytes; at += CHUNK_BYTES) {
-        if (at > 0) {
-            kmr_ctl_progress_bytes("  compared", (uint64_t)at, (uint64_t)bytes);
+    for (; request.offset < bytes; request.offset += CHUNK_BYTES) {
+        if (request.offset > 0) {
+            kmr_ctl_progress_bytes("  compared", (uint64_t)request.offset,
+                                   (uint64_t)bytes);
         }
-        err = compare_chunk(path, at, hosts, &bytes);
+        TRY(compare_chunk(&request, &hosts, &bytes));
     }
-    return err;
+    return 0;
+}
+
+/* ---- Shared disks ---- */
+
+#define IDENTIFY_REQUEST(X, OPTIONAL) X(path, TEXT)
+#define IDENTIFY_REPLY(X, OPTIONAL) X(identity, TEXT)
+KMR_CTL_TASK(identify, IDENTIFY_REQUEST, IDENTIFY_REPLY,
+             .name = "identify-image", .since = KMR_CTL_SINCE_0_4);
+
+/* Returns what is equal on all nodes only if they share the image. */
+static const char *identity_of(const char *path, const struct stat *status)
+{
+    struct kmr_shareddisk device;
+    struct kmr_sharedfs fs = { 0 };
+
+    if (kmr_shareddisk_find(path, NULL, &device) == 0) {
+        return kmr_ctl_text("%s %s", device.id, device.media);
+    }
+    if (kmr_sharedfs_find(path, NULL, &fs) == 0 && fs.shared == KMR_SHARED_NO) {
+        return kmr_ctl_text("a file of %s", kmr_ctl_task_node());
+    }
+    if (g_regex_match_simple(CLUSTER_INODES, fs.type, 0, 0)) {
+        return kmr_ctl_text("%ju", (uintmax_t)status->st_ino);
+    }
+    return "unknown";
+}
+
+/* The identity is empty if the node lacks the image. */
+static kmr_err identify_run(const struct identify_request *request,
+                            struct identify_reply *reply)
+{
+    struct stat status;
+
+    if (stat(request->path, &status) == 0) {
+        /* A device's ID need not be UTF-8. */
+        reply->identity =
+            kmr_ctl_keep(g_strescape(identity_of(request->path, &status), NULL),
+                         g_free);
+    }
+    return 0;
 }
 
 /*
  * A new standby makes this test, too. But a boot on a host that has another
  * disk under this name would already give the guest the wrong data.
  */
-static kmr_err check_shared(const char *vm, const xmlNode *disk)
+static kmr_err check_shared(const char **hosts, const char *path)
 {
-    g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
-    json_auto_t *hosts = NULL, *request = NULL, *results = NULL;
-    const char *node, *first = NULL;
-    char path[PATH_MAX];
-    json_t *result;
-    int err;
+    struct identify_request request = { .path = path };
+    struct identify_answer **answers = NULL;
+    const struct identify_answer *first = NULL;
 
-    if (!kmr_domxml_is_writable(disk) ||
-        !kmr_ctl_replica_images_source_path(disk, path)) {
-        return 0;
-    }
-    TRY(kmr_ctl_nodes_hosts(vm, &hosts));
-    request = json_pack("{s:s, s:b, s:O}", "path", path, "identify", true,
-                        "hosts", hosts);
-    err = kmr_ctl_nodes_run("checksum", request, &results);
-    json_object_foreach(results, node, result) {
-        if (!json_object_get(result, "identity")) {
+    TRY(KMR_CTL_CALL_EACH(identify, hosts, &request, &answers));
+    KMR_INFO_EACH(answer, answers) {
+        if (answer->err && !answer->offline) {
+            return kmr_ctl_fail(-EIO, "%s cannot check %s: %s", answer->node,
+                                path, answer->error);
+        }
+        if (!*answer->reply.identity) {
             continue;
         }
-        first = first ? first : node;
-        if (!json_equal(result, json_object_get(results, first))) {
+        first = first ? first : answer;
+        if (strcmp(answer->reply.identity, first->reply.identity) != 0) {
             return kmr_ctl_fail(
                 -EINVAL,
-                "disk %s of %s: %s is not the same disk on %s and %s; attach "
-                "the shared one to both, or use --disks=replicated",
-                target, vm, path, first, node);
-        }
-    }
-    return err;
-}
-
-/* Compares `images`, which maps each path to the target of its disk. */
-static kmr_err compare(const char *vm, json_t *images)
-{
-    const char *path;
-    json_t *target;
-
-    json_object_foreach(images, path, target) {
-        int err = kmr_ctl_checksum_compare_file(vm, path);
-
-        if (err) {
-            return kmr_ctl_error_prefix(err, "disk %s of %s: ",
-                                        json_string_value(target), vm);
+                "%s is not the same disk on %s and %s; attach the shared one "
+                "to both, or use --disks=replicated",
+                path, first->node, answer->node);
         }
     }
     return 0;
 }
 
-static void list_disk(const struct kmr_ctl_definition *definition,
-                      const xmlNode *disk, json_t *images)
-{
-    g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
-    char path[PATH_MAX];
+/* ---- Disks ---- */
 
+/* Returns the topmost image of `disk` of which each host needs a copy. */
+static const struct kmr_ctl_disk *first_copy(
+    const struct kmr_ctl_definition *definition,
+    const struct kmr_ctl_disk *disk)
+{
+    if (!disk->writable) {
+        return disk;
+    }
     /* A resync compares a replicated disk together with its backing images. */
-    if (kmr_domxml_is_writable(disk)) {
-        disk = definition->storage == KMR_CTL_STORAGE_REPLICATED
-                   ? NULL
-                   : kmr_xml_child(disk, "backingStore");
-    }
-    for (; disk; disk = kmr_xml_child(disk, "backingStore")) {
-        if (kmr_ctl_replica_images_source_path(disk, path)) {
-            json_object_set_new(images, path, json_string(target));
-        }
-    }
+    return definition->storage == KMR_CTL_STORAGE_REPLICATED ? NULL
+                                                             : disk->backing;
 }
 
-static json_t *list_all(const struct kmr_ctl_definition *definition)
+/* Skips the paths that are `compared`, and adds the others to them. */
+static kmr_err compare_disk(const char **hosts,
+                            const struct kmr_ctl_definition *definition,
+                            const struct kmr_ctl_disk *disk,
+                            GHashTable *compared)
 {
-    xmlDoc *doc = kmr_xml_parse(definition->xml, strlen(definition->xml));
-    json_t *images = json_object();
+    const char *prefix =
+        kmr_ctl_text("disk %s of %s: ", disk->target, definition->vm);
 
-    for (const xmlNode *disk =
-             kmr_xml_find(xmlDocGetRootElement(doc), "devices/disk");
-         disk; disk = kmr_xml_find(disk, "following-sibling::disk")) {
-        list_disk(definition, disk, images);
+    if (disk->writable && disk->path &&
+        definition->storage != KMR_CTL_STORAGE_REPLICATED) {
+        TRY(kmr_ctl_error_prefix(check_shared(hosts, disk->path), "%s",
+                                 prefix));
     }
-    xmlFreeDoc(doc);
-    return images;
+    KMR_CTL_EACH_LAYER(image, first_copy(definition, disk)) {
+        if (image->path && g_hash_table_add(compared, image->path)) {
+            TRY(kmr_ctl_error_prefix(kmr_ctl_checksum_compare_file(hosts,
+                                                                   image->path),
+                                     "%s", prefix));
+        }
+    }
+    return 0;
 }
 
 kmr_err kmr_ctl_checksum_compare_disk(
-    const struct kmr_ctl_definition *definition, const xmlNode *disk)
+    const char **hosts, const struct kmr_ctl_definition *definition,
+    xmlNode *disk)
 {
-    json_auto_t *images = json_object();
-    int err = definition->storage == KMR_CTL_STORAGE_REPLICATED
-                  ? 0
-                  : check_shared(definition->vm, disk);
+    g_autoptr(GHashTable) compared = g_hash_table_new(g_str_hash, g_str_equal);
 
-    list_disk(definition, disk, images);
-    if (err) {
-        return err;
-    }
-    return compare(definition->vm, images);
+    return compare_disk(hosts, definition, kmr_ctl_disk_read(disk), compared);
 }
 
-static kmr_err check_all_shared(const struct kmr_ctl_definition *definition)
-{
-    xmlDoc *doc = kmr_xml_parse(definition->xml, strlen(definition->xml));
-    const xmlNode *disk =
-        kmr_xml_find(xmlDocGetRootElement(doc), "devices/disk");
-    int err = 0;
-
-    for (; disk && !err; disk = kmr_xml_find(disk, "following-sibling::disk")) {
-        err = check_shared(definition->vm, disk);
-    }
-    xmlFreeDoc(doc);
-    return err;
-}
-
-kmr_err kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
+kmr_err kmr_ctl_checksum_compare(const char **hosts,
+                                 const struct kmr_ctl_definition *definition,
                                  const struct kmr_ctl_definition *old)
 {
-    json_auto_t *images = list_all(definition);
-    json_auto_t *known = old ? list_all(old) : NULL;
-    const char *path;
-    json_t *unused;
-    int err = definition->storage == KMR_CTL_STORAGE_REPLICATED
-                  ? 0
-                  : check_all_shared(definition);
+    g_autoptr(GHashTable) compared = g_hash_table_new(g_str_hash, g_str_equal);
+    /* A new definition may have been edited since it was parsed. */
+    struct kmr_ctl_domain *domain = NULL;
 
-    json_object_foreach(known, path, unused) {
-        json_object_del(images, path);
+    TRY(kmr_ctl_domain_parse(definition->xml, definition->vm, &domain));
+    if (old && old->domain) {
+        KMR_CTL_EACH_DISK(disk, old->domain) {
+            KMR_CTL_EACH_LAYER(image, first_copy(old, disk)) {
+                if (image->path) {
+                    g_hash_table_add(compared, image->path);
+                }
+            }
+        }
     }
-    if (err) {
-        return err;
+    KMR_CTL_EACH_DISK(disk, domain) {
+        TRY(compare_disk(hosts, definition, disk, compared));
     }
-    return compare(definition->vm, images);
+    return 0;
 }

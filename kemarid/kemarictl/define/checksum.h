@@ -10,25 +10,22 @@
  * another one on some host. They block, and follow error.h.
  */
 
-#include <jansson.h>
-
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/definition.h"
 
-/* Compares one file on the hosts of `vm`. */
-kmr_err kmr_ctl_checksum_compare_file(const char *vm, const char *path);
+/* Compares one file on `hosts`, which is a list from nodes.h. */
+kmr_err kmr_ctl_checksum_compare_file(const char **hosts, const char *path);
 
 /* Compares the images of a <disk> for the VM that has `definition`. */
 kmr_err kmr_ctl_checksum_compare_disk(
-    const struct kmr_ctl_definition *definition, const xmlNode *disk);
+    const char **hosts, const struct kmr_ctl_definition *definition,
+    xmlNode *disk);
 
 /*
  * Compares all images of `definition` that the optional `old` has not compared.
  */
-kmr_err kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
+kmr_err kmr_ctl_checksum_compare(const char **hosts,
+                                 const struct kmr_ctl_definition *definition,
                                  const struct kmr_ctl_definition *old);
-
-/* Runs one node's part, and returns its new result. */
-json_t *kmr_ctl_checksum_node(const char *node, const json_t *request);
 
 #endif

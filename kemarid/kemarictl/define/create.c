@@ -17,6 +17,7 @@
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/size.h"
 #include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/records.h"
 #include "storage/image.h"
 
@@ -137,30 +138,6 @@ static kmr_err list_missing(const struct kmr_ctl_operation *op,
     return 0;
 }
 
-/* Without a source, this node gets its images as any other host does. */
-static kmr_err provide_here(const struct kmr_ctl_operation *op,
-                            const struct kmr_ctl_definition *new, json_t *sizes,
-                            bool apply)
-{
-    const char *node = op->vm.node;
-    json_auto_t *request =
-        json_pack("{s:s, s:{s:b}, s:O, s:b, s:b, s:b}", "xml", new->xml,
-                  "hosts", node, true, "sizes", sizes, "replicated", true,
-                  "copies", true, "apply", apply);
-    json_auto_t *result =
-        json_object_size(sizes) ? kmr_ctl_provision_node(node, request) : NULL;
-    const json_t *line = json_array_get(json_object_get(result, "errors"), 0);
-    size_t i;
-
-    if (line) {
-        return kmr_ctl_fail(-EINVAL, "%s: %s", node, json_string_value(line));
-    }
-    json_array_foreach(json_object_get(result, "actions"), i, line) {
-        printf("  %s: %s\n", node, json_string_value(line));
-    }
-    return 0;
-}
-
 kmr_err kmr_ctl_create_images(const struct kmr_ctl_operation *op,
                               const struct kmr_ctl_definition *new)
 {
@@ -170,17 +147,19 @@ kmr_err kmr_ctl_create_images(const struct kmr_ctl_operation *op,
                   ? list_missing(op, new, sizes, &rest)
                   : 0;
 
-    return err ? err : provide_here(op, new, sizes, true);
+    return err ? err
+               : kmr_ctl_provision_here(op->vm.node, new->xml, sizes, true);
 }
 
 /* ---- The plan ---- */
 
 static struct kmr_ctl_provision provision_of(
-    const struct kmr_ctl_definition *definition, const char *node)
+    const struct kmr_ctl_definition *definition, const struct kmr_ctl_vm *vm)
 {
     return (struct kmr_ctl_provision){
         .xml = definition->xml,
-        .source = definition->origin ? definition->origin : node,
+        .hosts = kmr_ctl_nodes_hosts(vm->cluster.config, vm->name),
+        .source = definition->origin ? definition->origin : vm->node,
         .replicated = definition->storage == KMR_CTL_STORAGE_REPLICATED,
     };
 }
@@ -189,17 +168,17 @@ static kmr_err measure_here(const struct kmr_ctl_operation *op,
                             const struct kmr_ctl_definition *new,
                             struct kmr_ctl_provision *provision)
 {
-    g_autofree char *rest = NULL, *measured = NULL;
+    g_autofree char *rest = NULL;
     int err;
 
     provision->sizes = json_object();
     if ((err = list_missing(op, new, provision->sizes, &rest)) ||
-        (err = provide_here(op, new, provision->sizes, false)) ||
+        (err = kmr_ctl_provision_here(op->vm.node, new->xml, provision->sizes,
+                                      false)) ||
         !provision->replicated ||
-        (err = kmr_ctl_provision_measure(rest, &measured))) {
+        (err = kmr_ctl_provision_measure(rest, provision->sizes))) {
         return err;
     }
-    json_object_update_new(provision->sizes, json_loads(measured, 0, NULL));
     return 0;
 }
 
@@ -215,7 +194,7 @@ static bool has_run_before(const struct kmr_ctl_definition *new)
 static kmr_err check_hosts(struct kmr_ctl_operation *op,
                            const struct kmr_ctl_definition *new)
 {
-    struct kmr_ctl_provision provision = provision_of(new, op->vm.node);
+    struct kmr_ctl_provision provision = provision_of(new, &op->vm);
     struct kmr_ctl_local_domain domain;
     int err = kmr_ctl_local_domain_get(new->vm, &domain);
 
@@ -276,7 +255,7 @@ kmr_err kmr_ctl_create_check(struct kmr_ctl_operation *op,
 
 static kmr_err provide(const struct kmr_ctl_vm *vm, bool keep_data)
 {
-    struct kmr_ctl_provision provision = provision_of(vm->definition, vm->node);
+    struct kmr_ctl_provision provision = provision_of(vm->definition, vm);
     int err =
         provision.replicated ? kmr_ctl_provision_ask_sizes(&provision) : 0;
 

@@ -31,6 +31,7 @@
 #include "kemarictl/util/size.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pending_edit.h"
 
 struct request {
@@ -44,7 +45,6 @@ struct request {
 };
 
 /* ---- The storage mode ---- */
-
 
 /* An option that is not given keeps its present value. */
 static kmr_err choose_storage(const struct kmr_ctl_operation *op,
@@ -384,8 +384,12 @@ static kmr_err check(struct kmr_ctl_operation *op)
         (err = kmr_ctl_host_memory_check(vm, new)) ||
         (err = check_cluster(new, vm->definition)) ||
         (err = check_file(request)) ||
-        (err = kmr_ctl_references_check(new, vm->definition)) ||
-        (err = kmr_ctl_checksum_compare(new, request->edited))) {
+        (err = kmr_ctl_references_check(kmr_ctl_nodes_hosts(vm->cluster.config,
+                                                            vm->name),
+                                        new, vm->definition)) ||
+        (err = kmr_ctl_checksum_compare(kmr_ctl_nodes_hosts(vm->cluster.config,
+                                                            vm->name),
+                                        new, request->edited))) {
         return err;
     }
     printf("Plan: the definition of %s is %s, with %s disks.\n", vm->name,

@@ -9,90 +9,89 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
+#include "kemarictl/define/file_copy_node.h"
+#include "kemarictl/define/obstacles.h"
 #include "kemarictl/util/progress.h"
 #include "kemarictl/util/tls_channel.h"
-#include "kemarictl/vm/nodes.h"
 
 #define CHUNK_BYTES (128 << 20) /* This needs 5 MiB/s. */
 
-/* Adds the result of the node in `role` to `copy`, or its error to `errors`. */
-static const json_t *collect(json_t *copy, const char *role,
-                             const json_t *results, GString *errors)
+static void accept_offer(struct copy_request *copy,
+                         const struct copy_reply *offer)
 {
-    const char *node = kmr_ctl_json_str(copy, role);
-    json_t *result = json_object_get(results, node);
-    const char *error =
-        result ? kmr_ctl_json_str(result, "error") : "it is offline";
-
-    if (*error) {
-        g_string_append_printf(errors, "\n%s: %s", node, error);
-    }
-    json_object_update(copy, result);
-    return json_object_get(result, "sha256");
+    KMR_INFO_SET(copy, bytes, offer->bytes);
+    KMR_INFO_SET(copy, room, offer->room);
+    KMR_INFO_SET(copy, mode, offer->mode);
+    KMR_INFO_SET(copy, stamp, offer->stamp);
+    KMR_INFO_SET(copy, addresses, offer->addresses);
+    KMR_INFO_SET(copy, port, offer->port);
 }
 
-/* Runs a step of file_copy_node.h. */
-static kmr_err run_step(json_t *copy, const char *step)
+/* Runs a step on both nodes, and notes in `copy` what they report. */
+static kmr_err run_step(struct copy_request *copy, const char *step)
 {
-    json_auto_t *results = NULL;
-    g_autoptr(GString) errors = g_string_new(NULL);
-    const json_t *sent, *received;
+    const char *nodes[] = { copy->from, copy->to, NULL }, **errors = NULL;
+    struct copy_answer **answers = NULL;
 
-    json_object_set_new(copy, "step", json_string(step));
-    TRY(kmr_ctl_nodes_run("copy", copy, &results));
-    sent = collect(copy, "from", results, errors);
-    received = collect(copy, "to", results, errors);
-    if (errors->len > 0) {
-        return kmr_ctl_fail(-EIO, "%s", errors->str + 1);
+    copy->step = step;
+    TRY(KMR_CTL_CALL_EACH(copy, nodes, copy, &answers));
+
+    const struct copy_reply *sent = &answers[0]->reply,
+                            *received = &answers[1]->reply;
+
+    if (sent->has_stamp) {
+        accept_offer(copy, sent);
     }
-    return !sent || json_equal(sent, received)
-               ? 0
-               : kmr_ctl_fail(
-                     -EIO, "the checksums differ; check both hosts' storage");
+    if (received->has_draft) {
+        KMR_INFO_SET(copy, draft, received->draft);
+    }
+    /* If one side fails, so does the other. Only one of them has the cause. */
+    KMR_INFO_EACH(answer, answers) {
+        kmr_ctl_obstacles_collect(&errors, answer->node, answer->error, NULL);
+    }
+    if (!errors && strcmp(sent->sha256, received->sha256) != 0) {
+        kmr_ctl_obstacles_add(
+            &errors, "the checksums differ; check both hosts' storage");
+    }
+    return kmr_ctl_obstacles_refuse(errors, -EIO,
+                                    kmr_ctl_text("cannot copy %s from %s to %s",
+                                                 copy->path, copy->from,
+                                                 copy->to));
 }
 
-static kmr_err transfer(json_t *copy)
+static kmr_err transfer(struct copy_request *copy)
 {
-    json_int_t bytes = kmr_ctl_json_int(copy, "bytes");
-    g_autofree char *label =
-        g_strdup_printf("  %s: copying %s", kmr_ctl_json_str(copy, "to"),
-                        kmr_ctl_json_str(copy, "path"));
-    int err = 0;
+    const char *label = kmr_ctl_text("  %s: copying %s", copy->to, copy->path);
 
-    for (json_int_t at = 0; !err && at < bytes; at += CHUNK_BYTES) {
-        g_autofree char *key = kmr_ctl_tls_channel_key();
-
-        kmr_ctl_progress_bytes(label, (uint64_t)at, (uint64_t)bytes);
-        json_object_update_new(copy, json_pack("{s:s, s:I, s:I}", "key", key,
-                                               "offset", at, "length",
-                                               MIN(bytes - at, CHUNK_BYTES)));
-        err = run_step(copy, "chunk");
+    for (long long at = 0; at < copy->bytes; at += CHUNK_BYTES) {
+        kmr_ctl_progress_bytes(label, (uint64_t)at, (uint64_t)copy->bytes);
+        copy->key = kmr_ctl_keep(kmr_ctl_tls_channel_key(), g_free);
+        copy->offset = at;
+        copy->length = MIN(copy->bytes - at, CHUNK_BYTES);
+        TRY(run_step(copy, "chunk"));
         /* The file may have changed, or a standby may have taken the port. */
-        err = err ? err : run_step(copy, "offer");
+        TRY(run_step(copy, "offer"));
     }
-    if (err || (err = run_step(copy, "commit"))) {
-        QUIETLY(run_step(copy, "abort"));
-    }
-    return err;
+    return run_step(copy, "commit");
 }
 
 kmr_err kmr_ctl_file_copy(const char *path, const char *from, const char *to,
                           bool apply)
 {
-    json_auto_t *copy =
-        json_pack("{s:s, s:s, s:s}", "path", path, "from", from, "to", to);
-    g_autofree char *size = NULL;
-    int err;
+    struct copy_request copy = { .path = path, .from = from, .to = to };
 
-    if ((err = run_step(copy, "offer")) ||
-        (err = apply ? transfer(copy) : run_step(copy, "check"))) {
-        return kmr_ctl_error_prefix(err, "cannot copy %s from %s to %s:\n",
-                                    path, from, to);
+    TRY(run_step(&copy, "offer"));
+
+    int err = apply ? transfer(&copy) : run_step(&copy, "check");
+
+    if (err && apply) {
+        QUIETLY(run_step(&copy, "abort"));
     }
-    size = g_format_size_full((guint64)kmr_ctl_json_int(copy, "bytes"),
-                              G_FORMAT_SIZE_IEC_UNITS);
+    TRY(err);
+
+    g_autofree char *size =
+        g_format_size_full((guint64)copy.bytes, G_FORMAT_SIZE_IEC_UNITS);
+
     printf("  %s: %s a copy of %s from %s (%s)\n", to,
            apply ? "has got" : "will get", path, from, size);
     return 0;

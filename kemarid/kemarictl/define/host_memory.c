@@ -67,18 +67,16 @@ kmr_err kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
     bool has_standby =
         new->storage == KMR_CTL_STORAGE_REPLICATED || vm->resource.clone[0];
     g_autoptr(GString) small = g_string_new(NULL);
-    json_auto_t *hosts = NULL;
-    size_t fitting;
+    const char **hosts = kmr_ctl_nodes_hosts(vm->cluster.config, vm->name);
+    size_t fitting = kmr_info_count(hosts);
 
     if (guest_mib <= normal_mib(vm->definition)) {
         return 0;
     }
-    TRY(kmr_ctl_nodes_hosts(vm->name, &hosts));
-    fitting = json_object_size(hosts);
     KMR_INFO_EACH(member, vm->status->members) {
         long long mib = kmr_ctl_json_int(member->survey, "memory_mib");
 
-        if (!json_object_get(hosts, member->name)) {
+        if (!kmr_info_contains(hosts, member->name)) {
             continue;
         }
         if (member->vote_only) {

@@ -17,6 +17,7 @@
 
 struct kmr_ctl_provision {
     const char *xml;    /* the domain as it will be */
+    const char **hosts; /* from nodes.h */
     const char *source; /* the node that has the data */
     bool replicated;    /* false for shared storage */
     /*
@@ -47,7 +48,7 @@ kmr_err kmr_ctl_provision_ask_sizes(struct kmr_ctl_provision *provision);
 void kmr_ctl_provision_add_size(json_t *sizes, const char *target,
                                 uint64_t bytes, uint64_t room);
 
-/* Gets the `sizes` of this node's images of the domain `xml`, as JSON text. */
-kmr_err kmr_ctl_provision_measure(const char *xml, char **ret_sizes);
+/* Adds the sizes of this node's images of the domain `xml` to `sizes`. */
+kmr_err kmr_ctl_provision_measure(const char *xml, json_t *sizes);
 
 #endif

@@ -8,38 +8,39 @@
 
 #include "kemarictl/disk/lvm.h"
 #include "kemarictl/disk/replica_images.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 
+/* Gets a volume without a name if `path` is not an active one. */
 static kmr_err find_active(const char *path,
                            struct kmr_ctl_lvm_volume *ret_volume)
 {
-    return kmr_ctl_lvm_is_volume(path) ? kmr_ctl_lvm_find(path, ret_volume)
-                                       : -ENODEV;
+    int err = kmr_ctl_lvm_is_volume(path) ? kmr_ctl_lvm_find(path, ret_volume)
+                                          : -ENODEV;
+
+    if (err == -ENODEV) {
+        *ret_volume = (struct kmr_ctl_lvm_volume){ 0 };
+        return 0;
+    }
+    return err;
 }
 
-kmr_err kmr_ctl_provision_lvm_measure(const char *path, json_t *size)
+kmr_err kmr_ctl_provision_lvm_measure(const char *path,
+                                      struct kmr_info_disk_size *size)
 {
     struct kmr_ctl_lvm_volume volume;
     struct kmr_ctl_lvm_space space;
-    int err;
 
-    /* The source's pool must suit a replica, too. */
-    if ((err = find_active(path, &volume)) ||
-        (err = kmr_ctl_lvm_space(&volume, &space))) {
-        return err == -ENODEV ? 0 : err;
+    TRY(find_active(path, &volume));
+    if (!volume.name[0]) {
+        return 0;
     }
-    json_object_update_new(size, json_pack("{s:s, s:s, s:s, s:I}", "group",
-                                           volume.group, "name", volume.name,
-                                           "pool", volume.pool, "room",
-                                           (json_int_t)volume.allocated_bytes));
+    /* The source's pool must suit a replica, too. */
+    TRY(kmr_ctl_lvm_space(&volume, &space));
+    KMR_INFO_SET(size, group, kmr_ctl_text("%s", volume.group));
+    KMR_INFO_SET(size, name, kmr_ctl_text("%s", volume.name));
+    KMR_INFO_SET(size, pool, kmr_ctl_text("%s", volume.pool));
+    size->room = (long long)volume.allocated_bytes;
     return 0;
-}
-
-static uint64_t wanted(const struct kmr_ctl_provision_lvm *disk,
-                       const char *key)
-{
-    return (uint64_t)kmr_ctl_json_int(disk->size, key);
 }
 
 /* Checks that `volume` can have the disk's size, and take `room` more bytes. */
@@ -47,17 +48,18 @@ static kmr_err claim(const struct kmr_ctl_provision_lvm *disk,
                      const struct kmr_ctl_lvm_volume *volume, uint64_t room)
 {
     struct kmr_ctl_lvm_space space;
-    g_autofree char *key = NULL;
 
     TRY(kmr_ctl_lvm_space(volume, &space));
     /* LVM would round up, and the replicas would differ in size. */
-    if (wanted(disk, "bytes") % space.extent_bytes != 0) {
+    if ((uint64_t)disk->size->bytes % space.extent_bytes != 0) {
         return kmr_ctl_fail(-EINVAL,
                             "the volume group %s has extents of %" PRIu64
                             " KiB; make the disk's size a multiple of that",
                             volume->group, space.extent_bytes >> 10);
     }
-    key = g_strconcat("lvm:", space.name, NULL);
+
+    const char *key = kmr_ctl_text("lvm:%s", space.name);
+
     room += (uint64_t)kmr_ctl_json_int(disk->claimed, key);
     /* With `apply`, LVM itself accounts for the earlier disks. */
     if (!disk->apply) {
@@ -73,86 +75,75 @@ static kmr_err claim(const struct kmr_ctl_provision_lvm *disk,
     return 0;
 }
 
-static kmr_err create(const struct kmr_ctl_provision_lvm *disk, char **ret_text)
+static kmr_err create(struct kmr_ctl_provision_lvm *disk)
 {
-    struct kmr_ctl_lvm_volume volume = { .bytes = wanted(disk, "bytes") };
+    struct kmr_ctl_lvm_volume volume = { .bytes = (uint64_t)disk->size->bytes };
     g_autofree char *size =
         g_format_size_full(volume.bytes, G_FORMAT_SIZE_IEC_UNITS);
     int err = kmr_ctl_lvm_find(disk->path, &volume);
 
     if (err != -ENODEV) {
-        return err ? err
-                   : kmr_ctl_fail(-EEXIST,
-                                  "%s is not active; run: lvchange -ay %s",
-                                  disk->path, disk->path);
+        TRY(err);
+        return kmr_ctl_fail(-EEXIST, "%s is not active; run: lvchange -ay %s",
+                            disk->path, disk->path);
     }
-    g_strlcpy(volume.group, kmr_ctl_json_str(disk->size, "group"),
-              sizeof(volume.group));
-    g_strlcpy(volume.name, kmr_ctl_json_str(disk->size, "name"),
-              sizeof(volume.name));
-    g_strlcpy(volume.pool, kmr_ctl_json_str(disk->size, "pool"),
-              sizeof(volume.pool));
-    if ((err = claim(disk, &volume, wanted(disk, "room"))) ||
-        (disk->apply &&
-         (err = kmr_ctl_lvm_create(&volume, kmr_ctl_replica_images_stamp)))) {
-        return err;
+    g_strlcpy(volume.group, disk->size->group, sizeof(volume.group));
+    g_strlcpy(volume.name, disk->size->name, sizeof(volume.name));
+    g_strlcpy(volume.pool, disk->size->pool, sizeof(volume.pool));
+    TRY(claim(disk, &volume, (uint64_t)disk->size->room));
+    if (disk->apply) {
+        TRY(kmr_ctl_lvm_create(&volume, kmr_ctl_replica_images_stamp));
     }
-    *ret_text =
-        g_strdup_printf("%s the %s volume %s (%s)",
-                        disk->apply ? "created" : "will get",
-                        volume.pool[0] ? "thin" : "linear", disk->path, size);
-    return 1;
+    disk->provided = true;
+    disk->action =
+        kmr_ctl_text("%s the %s volume %s (%s)",
+                     disk->apply ? "created" : "will get",
+                     volume.pool[0] ? "thin" : "linear", disk->path, size);
+    return 0;
 }
 
 /*
  * Another node extends its volume when it gets the standby (image_size.h). That
  * can be months later, so it reserves the space.
  */
-static kmr_err extend(const struct kmr_ctl_provision_lvm *disk,
+static kmr_err extend(struct kmr_ctl_provision_lvm *disk,
                       const struct kmr_ctl_lvm_volume *volume)
 {
-    uint64_t bytes = wanted(disk, "bytes");
+    uint64_t bytes = (uint64_t)disk->size->bytes;
     bool grows = volume->bytes < bytes;
     uint64_t room = grows && !volume->pool[0] ? bytes - volume->bytes : 0;
     uint64_t reserved = room ? kmr_ctl_lvm_reserved(volume) : 0;
-    int err = grows ? claim(disk, volume, room - MIN(room, reserved)) : 0;
 
-    if (!err && disk->apply) {
-        err = grows && disk->is_source ? kmr_ctl_lvm_extend(disk->path, bytes)
-                                       : kmr_ctl_lvm_reserve(volume, room);
+    disk->provided = grows;
+    if (grows) {
+        TRY(claim(disk, volume, room - MIN(room, reserved)));
     }
-    if (err) {
-        return err;
+    if (!disk->apply) {
+        return 0;
     }
-    return grows;
+    return grows && disk->is_source ? kmr_ctl_lvm_extend(disk->path, bytes)
+                                    : kmr_ctl_lvm_reserve(volume, room);
 }
 
-static kmr_err provide(const struct kmr_ctl_provision_lvm *disk,
-                       char **ret_text)
+kmr_err kmr_ctl_provision_lvm(struct kmr_ctl_provision_lvm *disk)
 {
     struct kmr_ctl_lvm_volume volume;
-    uint64_t room = wanted(disk, "room");
-    int err;
+    uint64_t room = (uint64_t)disk->size->room;
 
-    if (json_object_get(disk->size, "group") && access(disk->path, F_OK) != 0) {
-        return create(disk, ret_text);
+    if (disk->size->has_group && access(disk->path, F_OK) != 0) {
+        return create(disk);
     }
-    if ((err = find_active(disk->path, &volume))) {
-        return err == -ENODEV ? 0 : err;
+    TRY(find_active(disk->path, &volume));
+    if (!volume.name[0]) {
+        return 0;
     }
     if (disk->grow) {
         return extend(disk, &volume);
     }
-    err = claim(disk, &volume, room - MIN(room, volume.allocated_bytes));
+    TRY(claim(disk, &volume, room - MIN(room, volume.allocated_bytes)));
     /* An interrupted run may have created the volume. */
-    return err ? err
-               : volume.bytes == wanted(disk, "bytes") &&
-                     kmr_ctl_lvm_is_blank(
-                         kmr_ctl_replica_images_stamp(disk->path));
-}
-
-int kmr_ctl_provision_lvm(const struct kmr_ctl_provision_lvm *disk,
-                          char **ret_text)
-{
-    return CATCH(ret_text, provide(disk, ret_text));
+    disk->provided =
+        volume.bytes == (uint64_t)disk->size->bytes &&
+        kmr_ctl_lvm_is_blank(kmr_ctl_replica_images_stamp(disk->path));
+    return 0;
 }

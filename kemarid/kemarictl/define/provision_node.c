@@ -8,420 +8,426 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
+#include <stdio.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
-#include <unistd.h>
-
-#include <glib.h>
 
 #include "common/safepath.h"
-#include "hypervisor/domxml_disks.h"
-#include "hypervisor/domxml_tpm.h"
-#include "hypervisor/xmltree.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/check.h"
+#include "kemarictl/define/obstacles.h"
 #include "kemarictl/define/provision_lvm.h"
 #include "kemarictl/define/references.h"
-#include "kemarictl/disk/disk.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/replica_images.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/free_space.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 
 #define SCAN_TIMEOUT_MS 5000u
 
+KMR_CTL_TASK_DEFINE(provision, .name = "provision");
+
 struct task {
-    const json_t *request;
+    const struct provision_request *request;
+    struct provision_reply *reply;
     const char *node;
-    bool is_source; /* This node has the VM's data. */
-    json_t *errors, *actions, *missing;
+    bool is_source;  /* This node has the VM's data. */
     json_t *claimed; /* the bytes that the disks so far need, by file system */
 };
 
-/* An image is this node's file or block device for one replicated disk. */
-struct image {
-    char target[64], path[PATH_MAX], format[16];
-    const xmlNode *base;   /* its <backingStore>, or NULL */
-    long long bytes, room; /* see provision_node.h */
-};
-
-G_GNUC_PRINTF(2, 3) static void add(json_t *list, const char *format, ...)
-{
-    g_autofree char *text = NULL, *valid = NULL;
-    va_list args;
-
-    va_start(args, format);
-    text = g_strdup_vprintf(format, args);
-    va_end(args);
-    valid = g_utf8_make_valid(text, -1);
-    json_array_append_new(list, json_string(valid));
-}
-
-static bool has_flag(const struct task *task, const char *name)
-{
-    return json_is_true(json_object_get(task->request, name));
-}
-
 /* ---- The domain ---- */
 
-/* Returns true if `virsh ARGS` prints `name` on a line of its own. */
-static bool libvirt_lists(struct task *task, const char *const *args,
-                          const char *name)
+static void list_missing(const struct task *task,
+                         const struct kmr_ctl_domain *domain)
 {
-    g_autofree char *error = NULL;
-    int found = CATCH(&error, kmr_ctl_program_virsh_lists(args, name));
+    KMR_XML_EACH(name, domain->root, KMR_CTL_READ_ONLY_FILES) {
+        const char *path = kmr_ctl_xml_str(name, ".");
 
-    if (found < 0) {
-        add(task->errors, "%s", error);
-    }
-    return found > 0;
-}
-
-static void list_missing(struct task *task, const struct kmr_domxml *dom)
-{
-    const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom)), *name;
-
-    for (int i = 1;
-         (name = kmr_xml_findf(root, KMR_CTL_READ_ONLY_FILES "[%d]", i)); i++) {
-        g_autofree char *path = kmr_xml_text(name);
-
-        if (path && access(path, F_OK) != 0 && errno == ENOENT) {
-            json_object_set_new(task->missing, path, json_true());
+        if (*path && access(path, F_OK) != 0 && errno == ENOENT) {
+            KMR_CTL_APPEND(task->reply->missing, path);
         }
     }
 }
 
-static void require_file(struct task *task, const char *path)
+static void require_file(const struct task *task, const char *path)
 {
-    if (path && !json_object_get(task->missing, path) &&
+    if (path && !kmr_info_contains(task->reply->missing, path) &&
         access(path, F_OK) != 0) {
-        add(task->errors, "cannot access %s: %s; provide it on this node", path,
-            strerror(errno));
+        kmr_ctl_obstacles_add(&task->reply->errors,
+                              "cannot access %s: %s; provide it on this node",
+                              path, strerror(errno));
     }
 }
 
-/* Requires each image of the disk that Kemari does not replicate. */
-static void check_disk(struct task *task, const xmlNode *disk)
+/* Requires each image that Kemari does not replicate. */
+static void check_files(const struct task *task,
+                        const struct kmr_ctl_domain *domain)
 {
-    bool replicated =
-        has_flag(task, "replicated") && kmr_domxml_is_writable(disk);
-    char path[PATH_MAX];
-
-    /* kemarid creates this file at the first boot. */
-    if (kmr_domxml_tpm_is_image(disk) && kmr_xml_find(disk, "source/@file")) {
-        return;
+    KMR_XML_EACH(file, domain->root, "os/kernel | os/initrd") {
+        require_file(task, kmr_ctl_xml_str(file, "."));
     }
-    for (const xmlNode *n = replicated ? kmr_xml_child(disk, "backingStore")
-                                       : disk;
-         kmr_ctl_replica_images_source_path(n, path);
-         n = kmr_xml_child(n, "backingStore")) {
-        require_file(task, path);
+    KMR_CTL_EACH_DISK(disk, domain) {
+        /* kemarid creates this file at the first boot. */
+        if (disk->is_tpm && disk->kind == KMR_CTL_DISK_FILE) {
+            continue;
+        }
+        KMR_CTL_EACH_LAYER(image, disk->replicated ? disk->backing : disk) {
+            require_file(task, image->path);
+        }
     }
 }
 
-static void check_domain(struct task *task, const struct kmr_domxml *dom)
+static void check_domain(const struct task *task,
+                         const struct kmr_ctl_domain *domain)
 {
-    static const char *const boot_files[] = { "kernel", "initrd" };
-    const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
-    const xmlNode *devices = kmr_xml_child(root, "devices");
-    const char *vm = kmr_domxml_name(dom);
+    const char ***errors = &task->reply->errors;
     g_autoptr(GPtrArray) findings =
-        kmr_ctl_check_collect_text(kmr_ctl_json_str(task->request, "xml"),
-                                   has_flag(task, "replicated"));
+        kmr_ctl_check_collect_text(task->request->xml, domain->replicated);
 
     for (unsigned i = 0; i < findings->len; i++) {
         const struct kmr_finding *finding = findings->pdata[i];
         g_autofree char *text = kmr_finding_text(finding);
 
         if (finding->error) {
-            add(task->errors, "%s: %s", finding->label, text);
+            kmr_ctl_obstacles_add(errors, "%s: %s", finding->label, text);
         }
     }
-    for (size_t i = 0; i < G_N_ELEMENTS(boot_files); i++) {
-        g_autofree char *path = kmr_xml_text(
-            kmr_xml_child(kmr_xml_child(root, "os"), boot_files[i]));
+    check_files(task, domain);
+    kmr_ctl_references_check_here(domain, NULL, errors);
+    if (!task->request->new || task->is_source) {
+        return;
+    }
 
-        require_file(task, path);
-    }
-    for (const xmlNode *n = devices ? devices->children : NULL; n;
-         n = n->next) {
-        if (kmr_xml_is(n, "disk")) {
-            check_disk(task, n);
-        }
-    }
-    kmr_ctl_references_check_here(root, NULL, task->errors);
     /* Autostart or a managed save would run that domain on the VM's disks. */
-    if (has_flag(task, "new") && !task->is_source &&
-        libvirt_lists(task, KMR_ARGV("list", "--all", "--name"), vm)) {
-        add(task->errors,
-            "libvirt also has a domain %s here; undefine or rename it",
-            kmr_domxml_domain_name(dom));
+    int found = kmr_ctl_program_virsh_lists(KMR_ARGV("list", "--all", "--name"),
+                                            domain->vm);
+
+    if (found < 0) {
+        kmr_ctl_obstacles_add(errors, "%s", kmr_ctl_last_error());
+    } else if (found) {
+        kmr_ctl_obstacles_add(
+            errors, "libvirt also has a domain %s here; undefine or rename it",
+            domain->name);
     }
 }
 
 /* ---- The replica ---- */
 
-/* Claims the image's room on the file system of `path`. */
-static void check_room(struct task *task, const struct image *image,
-                       const char *path)
-{
-    g_autofree char *key = NULL;
-    long long needed, available;
-    struct stat status;
-    struct statvfs fs;
+/* An image is this node's file or block device for one disk. */
+struct image {
+    const struct kmr_ctl_disk *disk;
+    struct kmr_info_disk_size size;
+};
 
-    if (stat(path, &status) != 0 || statvfs(path, &fs) != 0) {
-        add(task->errors, "disk %s: cannot access %s: %s", image->target, path,
-            strerror(errno));
-        return;
-    }
-    key = g_strdup_printf("%ju", (uintmax_t)status.st_dev);
-    needed = kmr_ctl_json_int(task->claimed, key) + image->room;
-    /* A preallocated image already has its room. */
-    if (S_ISREG(status.st_mode) && !has_flag(task, "grow")) {
-        needed -= MIN(image->room, (long long)status.st_blocks * 512);
-    }
-    available = (long long)(fs.f_bavail * fs.f_frsize);
-    json_object_set_new(task->claimed, key, json_integer(needed));
-    if (needed > available) {
-        add(task->errors,
-            "disk %s: not enough space for %s: it needs %lld MiB, and %lld MiB "
-            "are free",
-            image->target, image->path, (needed >> 20) + 1, available >> 20);
-    }
+/* Nothing is created once an obstacle is known. */
+static bool applies(const struct task *task)
+{
+    return task->request->apply && !task->reply->errors;
 }
 
-/* Returns the image with the name of its base. It takes over `fd`. */
-static struct kmr_ctl_chain *chain_of(const struct image *image, int fd)
+/* Claims the image's room on the file system of `path`. */
+static kmr_err claim_room(const struct task *task, const struct image *image,
+                          const char *path)
 {
-    struct kmr_ctl_chain *chain =
-        kmr_ctl_chain_new(fd, image->path, image->format);
-    const struct kmr_ctl_disk *base = kmr_ctl_disk_read((xmlNode *)image->base);
+    struct kmr_ctl_free_space space;
+    struct stat status;
 
-    if (base->path && g_path_is_absolute(base->path)) {
-        chain->backing = kmr_ctl_chain_new(-1, base->path, base->format);
+    TRY(kmr_ctl_free_space_get(path, &space));
+
+    const char *key = kmr_ctl_text("%ju", (uintmax_t)space.device);
+    long long needed = kmr_ctl_json_int(task->claimed, key) + image->size.room;
+
+    /* A preallocated image already has its room. */
+    if (!task->request->grow && stat(path, &status) == 0 &&
+        S_ISREG(status.st_mode)) {
+        needed -=
+            MIN(image->size.room, (long long)status.st_blocks * S_BLKSIZE);
     }
-    return chain;
+    json_object_set_new(task->claimed, key, json_integer(needed));
+    if (needed > (long long)space.bytes) {
+        return kmr_ctl_fail(
+            -ENOSPC,
+            "not enough space for %s: it needs %lld MiB, and %ju MiB are free",
+            image->disk->path, (needed >> 20) + 1,
+            (uintmax_t)space.bytes >> 20);
+    }
+    return 0;
+}
+
+static const struct kmr_ctl_disk *local_base(const struct kmr_ctl_disk *disk)
+{
+    const struct kmr_ctl_disk *base = disk->backing;
+
+    return base && base->path && g_path_is_absolute(base->path) ? base : NULL;
 }
 
 /*
  * Creates the image in the open `directory`. It gets its name only when it is
- * complete, and never replaces a file. Returns an error to g_free(), or NULL.
+ * complete, and never replaces a file.
  */
-static char *create_in(int directory, const struct image *image)
+static kmr_err create_in(int directory, const struct image *image)
 {
-    g_autofree char *name = g_path_get_basename(image->path);
-    g_autofree char *draft = g_strdup_printf(".%s.kemari-new", name);
-    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = NULL;
-    char *error = NULL;
-    int fd;
+    const struct kmr_ctl_disk *disk = image->disk, *base = local_base(disk);
+    g_autofree char *name = g_path_get_basename(disk->path);
+    const char *draft = kmr_ctl_text(".%s.kemari-new", name);
+    int fd = kmr_image_create_file(directory, draft);
 
-    fd = kmr_image_create_file(directory, draft);
     if (fd < 0) {
-        return g_strdup(strerror(errno));
+        return kmr_ctl_fail(-errno, "%s", strerror(errno));
     }
-    chain = chain_of(image, fd);
-    if (CATCH(&error,
-              kmr_ctl_image_tool_create(chain, (uint64_t)image->bytes)) == 0 &&
+
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain =
+        kmr_ctl_chain_new(fd, disk->path, disk->format);
+
+    chain->backing =
+        base ? kmr_ctl_chain_new(-1, base->path, base->format) : NULL;
+
+    int err = kmr_ctl_image_tool_create(chain, (uint64_t)image->size.bytes);
+
+    if (!err &&
         (fsync(fd) != 0 || linkat(directory, draft, directory, name, 0) != 0)) {
-        error = g_strdup(strerror(errno));
+        err = kmr_ctl_fail(-errno, "%s", strerror(errno));
     }
     unlinkat(directory, draft, 0);
-    return error || fsync(directory) == 0 ? error : g_strdup(strerror(errno));
+    TRY(err);
+    return fsync(directory) == 0 ? 0
+                                 : kmr_ctl_fail(-errno, "%s", strerror(errno));
 }
 
-static void provide_file(struct task *task, const struct image *image)
+static const char *quote(const char *word)
 {
-    g_autofree char *parent = g_path_get_dirname(image->path), *error = NULL;
+    return kmr_ctl_keep(g_shell_quote(word), g_free);
+}
+
+static kmr_err refuse_creation(const struct image *image, const char *parent,
+                               const char *cause)
+{
+    const struct kmr_ctl_disk *disk = image->disk, *base = local_base(disk);
+    const char *options =
+        base ? kmr_ctl_text(" -u -b %s -F %s", quote(base->path), base->format)
+             : "";
+
+    return kmr_ctl_fail(
+        -EIO,
+        "kemarid cannot create an image in %s: %s; run on that node: "
+        "qemu-img create -f %s%s %s %lld",
+        parent, cause, disk->format, options, quote(disk->path),
+        image->size.bytes);
+}
+
+static kmr_err provide_file(const struct task *task, const struct image *image)
+{
+    g_autofree char *parent = g_path_get_dirname(image->disk->path);
     g_autofree char *size =
-        g_format_size_full((guint64)image->bytes, G_FORMAT_SIZE_IEC_UNITS);
-    int directory = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
-    bool apply = has_flag(task, "apply");
+        g_format_size_full((guint64)image->size.bytes, G_FORMAT_SIZE_IEC_UNITS);
+    KMR_CTL_FD_AUTO int directory =
+        kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
 
-    if (directory < 0 || access(parent, W_OK) != 0) {
-        error = g_strdup(strerror(directory < 0 ? -directory : errno));
-    } else {
-        check_room(task, image, parent);
-        if (apply && json_array_size(task->errors) == 0) {
-            error = create_in(directory, image);
-        }
-    }
-    if (directory >= 0) {
-        close(directory);
-    }
     if (directory == -ENOENT) {
-        add(task->errors,
-            "disk %s: there is no directory %s; create or mount it",
-            image->target, parent);
-    } else if (error) {
-        KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = chain_of(image, -1);
-        const struct kmr_ctl_chain *base = chain->backing;
-        g_autofree char *path = g_shell_quote(image->path);
-        g_autofree char *backing = base ? g_shell_quote(base->name) : NULL;
-        g_autofree char *options =
-            base ? g_strdup_printf(" -u -b %s -F %s", backing, base->format)
-                 : g_strdup("");
-
-        add(task->errors,
-            "disk %s: kemarid cannot create an image in %s: %s; run on that "
-            "node: qemu-img create -f %s%s %s %lld",
-            image->target, parent, error, image->format, options, path,
-            image->bytes);
-    } else if (json_array_size(task->errors) == 0) {
-        add(task->actions, "%s the empty image %s (%s)",
-            apply ? "created" : "will get", image->path, size);
+        return kmr_ctl_fail(-ENOENT,
+                            "there is no directory %s; create or mount it",
+                            parent);
     }
+    if (directory < 0 || access(parent, W_OK) != 0) {
+        return refuse_creation(image, parent,
+                               strerror(directory < 0 ? -directory : errno));
+    }
+    TRY(claim_room(task, image, parent));
+    if (applies(task) && create_in(directory, image) != 0) {
+        return refuse_creation(image, parent, kmr_ctl_last_error());
+    }
+    if (!task->reply->errors) {
+        kmr_ctl_obstacles_add(&task->reply->actions,
+                              "%s the empty image %s (%s)",
+                              applies(task) ? "created" : "will get",
+                              image->disk->path, size);
+    }
+    return 0;
+}
+
+static kmr_err require_unused(const struct task *task, const char *path,
+                              const struct kmr_image *found)
+{
+    if (found->in_use) {
+        return kmr_ctl_fail(
+            -EBUSY,
+            "%s is in use, and is not overwritten; "
+            "a replicated disk needs its own image on each host",
+            path);
+    }
+    if (found->data == KMR_IMAGE_DATA && !task->request->keep_data) {
+        return kmr_ctl_fail(
+            -EEXIST,
+            "%s has data, and is not overwritten; move it aside, "
+            "unless the nodes share it; only if it is newer, first stop the "
+            "guest and copy it from %s to %s",
+            path, task->node, task->request->source_);
+    }
+    return 0;
 }
 
 /* Checks an existing image, which must be empty unless its disk grows. */
-static void check_image(struct task *task, const struct image *image,
-                        bool is_device)
+static kmr_err check_image(const struct task *task, const struct image *image)
 {
-    bool grow = has_flag(task, "grow");
+    const char *path = image->disk->path, *format = image->disk->format;
+    long long bytes = image->size.bytes;
+    bool grow = task->request->grow;
+    bool is_device = image->disk->kind == KMR_CTL_DISK_BLOCK;
     /* A disk grows to the end of a raw device, so its replicas must agree. */
-    bool resizable = grow && (!is_device || strcmp(image->format, "raw") != 0 ||
-                              !has_flag(task, "replicated"));
-    char error[KMR_IMAGE_WHY_MAX];
+    bool resizable = grow && (!is_device || strcmp(format, "raw") != 0 ||
+                              !image->disk->replicated);
+    char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image found;
 
-    if (kmr_image_inspect(image->path, image->format,
-                          grow ? 0 : SCAN_TIMEOUT_MS, &found, error) != 0) {
-        add(task->errors, "disk %s: %s; it must be a %s image of %lld bytes",
-            image->target, error, image->format, image->bytes);
-    } else if (!grow && found.in_use) {
-        add(task->errors,
-            "disk %s: %s is in use, and is not overwritten; "
-            "a replicated disk needs its own image on each host",
-            image->target, image->path);
-    } else if (!grow && found.data == KMR_IMAGE_DATA &&
-               !has_flag(task, "keep_data")) {
-        add(task->errors,
-            "disk %s: %s has data, and is not overwritten; move it aside, "
-            "unless the nodes share it; only if it is newer, first stop the "
-            "guest and copy it from %s to %s",
-            image->target, image->path, task->node,
-            kmr_ctl_json_str(task->request, "source"));
-    } else if (!resizable && found.virtual_bytes != (uint64_t)image->bytes) {
-        add(task->errors, "disk %s: %s has %ju bytes; resize it to %lld",
-            image->target, image->path, (uintmax_t)found.virtual_bytes,
-            image->bytes);
-    } else if (grow && !is_device && access(image->path, W_OK) != 0) {
-        add(task->errors, "disk %s: kemarid cannot grow %s: %s", image->target,
-            image->path, strerror(errno));
-    } else if (!is_device) {
-        check_room(task, image, image->path);
-    } else if (found.allocated_bytes < (uint64_t)image->bytes) {
-        add(task->errors,
-            "disk %s: the device %s has less than %lld bytes; extend or "
-            "rescan it",
-            image->target, image->path, image->bytes);
-    } else if (!grow && found.data == KMR_IMAGE_UNKNOWN) {
-        add(task->actions,
+    if (kmr_image_inspect(path, format, grow ? 0 : SCAN_TIMEOUT_MS, &found,
+                          why) != 0) {
+        return kmr_ctl_fail(-EIO, "%s; it must be a %s image of %lld bytes",
+                            why, format, bytes);
+    }
+    if (!grow) {
+        TRY(require_unused(task, path, &found));
+    }
+    if (!resizable && found.virtual_bytes != (uint64_t)bytes) {
+        return kmr_ctl_fail(-EINVAL, "%s has %ju bytes; resize it to %lld",
+                            path, (uintmax_t)found.virtual_bytes, bytes);
+    }
+    if (grow && !is_device && access(path, W_OK) != 0) {
+        return kmr_ctl_fail(-errno, "kemarid cannot grow %s: %s", path,
+                            strerror(errno));
+    }
+    if (!is_device) {
+        return claim_room(task, image, path);
+    }
+    if (found.allocated_bytes < (uint64_t)bytes) {
+        return kmr_ctl_fail(
+            -ENOSPC,
+            "the device %s has less than %lld bytes; extend or rescan it", path,
+            bytes);
+    }
+    if (!grow && found.data == KMR_IMAGE_UNKNOWN) {
+        kmr_ctl_obstacles_add(
+            &task->reply->actions,
             "%s is too large to be proved empty; this node gets a standby "
             "only after `kemarictl discard` there",
-            image->path);
+            path);
     }
+    return 0;
 }
 
-static void provide_device(struct task *task, const struct image *image,
-                           const json_t *size)
+static kmr_err provide_device(const struct task *task,
+                              const struct image *image)
 {
-    const struct kmr_ctl_provision_lvm volume = {
-        .path = image->path,
-        .size = size,
+    struct kmr_ctl_provision_lvm volume = {
+        .path = image->disk->path,
+        .size = &image->size,
         .claimed = task->claimed,
         .is_source = task->is_source,
-        .grow = has_flag(task, "grow"),
-        .apply = has_flag(task, "apply") && json_array_size(task->errors) == 0,
+        .grow = task->request->grow,
+        .apply = applies(task),
     };
-    g_autofree char *text = NULL;
-    int result =
-        has_flag(task, "replicated") && strcmp(image->format, "raw") == 0
-            ? kmr_ctl_provision_lvm(&volume, &text)
-            : 0;
 
-    if (result == 0) {
-        check_image(task, image, true);
-    } else if (result < 0) {
-        add(task->errors, "disk %s: %s", image->target, text);
-    } else if (text) {
-        add(task->actions, "%s", text);
+    if (image->disk->replicated && strcmp(image->disk->format, "raw") == 0) {
+        TRY(kmr_ctl_provision_lvm(&volume));
     }
+    if (volume.action) {
+        KMR_CTL_APPEND(task->reply->actions, volume.action);
+    }
+    return volume.provided ? 0 : check_image(task, image);
 }
 
-static void provide_disk(struct task *task, const xmlNode *disk)
+static kmr_err provide_disk(const struct task *task,
+                            const struct kmr_ctl_disk *disk)
 {
-    struct image image = { .base = kmr_xml_child(disk, "backingStore") };
-    bool is_device = kmr_xml_prop_is(disk, "type", "block");
-    bool grow = has_flag(task, "grow");
-    const json_t *sizes;
+    const struct provision_request *request = task->request;
+    const struct image image = {
+        disk, kmr_info_disk_size_read(NULL, json_object_get(request->sizes,
+                                                            disk->target))
+    };
+    bool is_device = disk->kind == KMR_CTL_DISK_BLOCK;
 
-    kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", image.target,
-                 sizeof(image.target));
-    sizes =
-        json_object_get(json_object_get(task->request, "sizes"), image.target);
     /* A shared file has one size, but a node may see a device's old one. */
-    if (!sizes || (task->is_source && !grow) ||
-        (!is_device && !has_flag(task, "replicated")) ||
-        !kmr_ctl_replica_images_source_path(disk, image.path)) {
-        return;
+    if (!image.size.present || !disk->path || !g_path_is_absolute(disk->path) ||
+        (task->is_source && !request->grow) ||
+        (!is_device && !disk->replicated)) {
+        return 0;
     }
-    if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", image.format,
-                      sizeof(image.format))) {
-        strcpy(image.format, "raw");
-    }
-    image.bytes = kmr_ctl_json_int(sizes, "bytes");
-    image.room = kmr_ctl_json_int(sizes, "room");
-    if (has_flag(task, "only_missing") && access(image.path, F_OK) == 0) {
-        return;
+
+    bool exists = access(disk->path, F_OK) == 0;
+
+    if (request->only_missing && exists) {
+        return 0;
     }
     if (is_device) {
-        provide_device(task, &image, sizes);
-    } else if (grow || access(image.path, F_OK) == 0) {
-        check_image(task, &image, false);
-    } else {
-        provide_file(task, &image);
+        return provide_device(task, &image);
+    }
+    return request->grow || exists ? check_image(task, &image)
+                                   : provide_file(task, &image);
+}
+
+static void provide(const char *node, const struct provision_request *request,
+                    struct provision_reply *reply)
+{
+    const struct task task = {
+        .request = request,
+        .reply = reply,
+        .node = node,
+        .is_source = strcmp(request->source_, node) == 0,
+        .claimed = kmr_ctl_keep_json(json_object()),
+    };
+    struct kmr_ctl_domain *domain = NULL;
+
+    if (kmr_ctl_domain_parse(request->xml, "the domain XML", &domain) != 0) {
+        kmr_ctl_obstacles_add(&reply->errors, "%s", kmr_ctl_last_error());
+        return;
+    }
+    kmr_ctl_domain_set_replicated(domain, request->replicated);
+    if (request->copies) {
+        list_missing(&task, domain);
+    }
+    if (!request->apply) {
+        check_domain(&task, domain);
+    }
+    KMR_CTL_EACH_WRITABLE(disk, domain) {
+        if (provide_disk(&task, disk) != 0) {
+            kmr_ctl_obstacles_add(&reply->errors, "disk %s: %s", disk->target,
+                                  kmr_ctl_last_error());
+        }
     }
 }
 
-json_t *kmr_ctl_provision_node(const char *node, const json_t *request)
+/* This never fails, because release 0.3 reads only the reply's `errors`. */
+static kmr_err provision_run(const struct provision_request *request,
+                             struct provision_reply *reply)
 {
-    const char *xml = kmr_ctl_json_str(request, "xml");
-    json_auto_t *claimed = json_object();
-    struct task task = {
-        .request = request,
-        .node = node,
-        .is_source = kmr_ctl_json_is(request, "source", node),
-        .errors = json_array(),
-        .actions = json_array(),
-        .missing = json_object(),
-        .claimed = claimed,
-    };
-    json_t *result =
-        json_pack("{s:o, s:o, s:o}", "errors", task.errors, "actions",
-                  task.actions, "missing", task.missing);
-    struct kmr_domxml_error error = { 0 };
-    struct kmr_domxml *dom;
+    if (kmr_info_contains(request->hosts, kmr_ctl_task_node())) {
+        provide(kmr_ctl_task_node(), request, reply);
+    }
+    return 0;
+}
 
-    if (!json_object_get(json_object_get(request, "hosts"), node)) {
-        return result;
+kmr_err kmr_ctl_provision_here(const char *node, const char *xml, json_t *sizes,
+                               bool apply)
+{
+    const struct provision_request request = {
+        .xml = xml,
+        .source_ = "",
+        .sizes = sizes,
+        .replicated = true,
+        .copies = true,
+        .apply = apply,
+    };
+    struct provision_reply reply = { 0 };
+
+    if (json_object_size(sizes) > 0) {
+        provide(node, &request, &reply);
     }
-    if (kmr_domxml_read_text(xml, strlen(xml), "the domain XML", &dom,
-                             &error) != 0) {
-        add(task.errors, "%s", error.text);
-        return result;
+    if (reply.errors) {
+        return kmr_ctl_fail(-EINVAL, "%s: %s", node, reply.errors[0]);
     }
-    if (has_flag(&task, "copies")) {
-        list_missing(&task, dom);
+    KMR_INFO_EACH(action, reply.actions) {
+        printf("  %s: %s\n", node, action);
     }
-    if (!has_flag(&task, "apply")) {
-        check_domain(&task, dom);
-    }
-    for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
-         disk = kmr_domxml_next_writable(dom, disk)) {
-        provide_disk(&task, disk);
-    }
-    kmr_domxml_free(dom);
-    return result;
+    return 0;
 }

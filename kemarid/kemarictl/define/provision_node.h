@@ -2,30 +2,43 @@
 #ifndef KMR_KEMARICTL_DEFINE_PROVISION_NODE_H
 #define KMR_KEMARICTL_DEFINE_PROVISION_NODE_H
 
-/*
- * One node's part of kmr_ctl_provision(). Its request has these members:
- *
- *   xml         the domain
- *   source      the node that has the data
- *   hosts       an object whose keys are the nodes that take part
- *   sizes       for a disk that grows, or is new and replicated, by its target:
- *               its size in `bytes`, and the free bytes that it needs in `room`
- *               (provision_lvm.h adds a logical volume's names)
- *   replicated  whether each node has its own images
- *   new         whether the cluster does not manage the VM yet
- *   grow        whether the disks in `sizes` exist, and will grow
- *   apply       whether to create the missing images
- *   copies      whether the command copies missing read-only files
- *   keep_data   whether an image may have data
- *   only_missing  whether an existing image is accepted as it is
- */
+/* One node's part of kmr_ctl_provision(). */
 
-#include <jansson.h>
+#include "kemarictl/vm/task.h"
+
+/* The size of a disk that grows, or that is new and replicated. */
+#define KMR_CTL_DISK_SIZE(X, OPTIONAL)                                 \
+    X(bytes, INT)                                                      \
+    X(room, INT)          /* the free bytes that it needs */           \
+    OPTIONAL(group, TEXT) /* Only a logical volume has these names. */ \
+    OPTIONAL(name, TEXT)                                               \
+    OPTIONAL(pool, TEXT)
+KMR_INFO_TYPE(disk_size, KMR_CTL_DISK_SIZE);
+
+#define KMR_CTL_PROVISION_REQUEST(X, OPTIONAL)                              \
+    X(xml, TEXT)                                                            \
+    X(source_, TEXT)      /* the node that has the data */                  \
+    X(hosts, KEYS)        /* Release 0.3 also asks the other nodes. */      \
+    X(sizes, JSON)        /* This maps a disk's target to its size. */      \
+    X(replicated, BOOL)   /* Each node has its own images. */               \
+    X(new, BOOL)          /* The cluster does not manage the VM yet. */     \
+    X(grow, BOOL)         /* The disks in `sizes` exist, and will grow. */  \
+    X(apply, BOOL)        /* Create the missing images. */                  \
+    X(copies, BOOL)       /* The command copies missing read-only files. */ \
+    X(keep_data, BOOL)    /* An image may have data. */                     \
+    X(only_missing, BOOL) /* An existing image is accepted as it is. */
+#define KMR_CTL_PROVISION_REPLY(X, OPTIONAL) \
+    X(errors, TEXTS)  /* See obstacles.h. */ \
+    X(actions, TEXTS) /* lines to print */   \
+    X(missing, KEYS)  /* the files to be copied */
+KMR_CTL_TASK_DECLARE(provision, KMR_CTL_PROVISION_REQUEST,
+                     KMR_CTL_PROVISION_REPLY);
 
 /*
- * Runs the task. The new result has two arrays of texts: errors and actions.
- * The keys of its object "missing" are the files to be copied.
+ * Checks or creates the images in `sizes` on the local `node`, as on any other
+ * host, and prints that. This needs no kemarid.
  */
-json_t *kmr_ctl_provision_node(const char *node, const json_t *request);
+kmr_err kmr_ctl_provision_here(const char *node, const char *xml, json_t *sizes,
+                               bool apply);
 
 #endif

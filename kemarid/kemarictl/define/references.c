@@ -5,165 +5,143 @@
 #include <errno.h>
 #include <net/if.h>
 #include <stdio.h>
-#include <string.h>
 #include <unistd.h>
 
-#include <glib.h>
-
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
+#include "kemarictl/define/obstacles.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/vm/client.h"
-#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/task.h"
 
 #define TIMEOUT_MS 20000u
 
 /* ---- The kinds of references ---- */
 
-/* A test returns what is wrong with `name`, to g_free(), or NULL. */
-typedef char *test_fn(const xmlNode *reference, const char *name);
+/* A test fails with what is wrong with `name`. */
+typedef kmr_err test_fn(const xmlNode *reference, const char *name);
 
-static char *test_file(const xmlNode *reference, const char *path)
+static kmr_err test_file(const xmlNode *, const char *path)
 {
-    (void)reference;
-    return path[0] != '/' || access(path, F_OK) == 0
-               ? NULL
-               : g_strdup_printf("cannot be accessed (%s); provide it on this "
-                                 "node",
-                                 strerror(errno));
+    if (path[0] == '/' && access(path, F_OK) != 0) {
+        return kmr_ctl_fail(-errno,
+                            "cannot be accessed (%s); provide it on this node",
+                            strerror(errno));
+    }
+    return 0;
 }
 
 /* QEMU or libvirt creates the file. libvirt also creates its directories. */
-static char *test_directory(const xmlNode *reference, const char *path)
+static kmr_err test_directory(const xmlNode *, const char *path)
 {
     g_autofree char *directory = g_path_get_dirname(path);
 
-    (void)reference;
-    return g_str_has_prefix(path, "/var/lib/libvirt/qemu/") ||
-                   g_str_has_prefix(path, "/run/libvirt/") ||
-                   g_file_test(directory, G_FILE_TEST_IS_DIR)
-               ? NULL
-               : g_strdup_printf("needs the directory %s; create it",
-                                 directory);
+    if (g_str_has_prefix(path, "/var/lib/libvirt/qemu/") ||
+        g_str_has_prefix(path, "/run/libvirt/") ||
+        g_file_test(directory, G_FILE_TEST_IS_DIR)) {
+        return 0;
+    }
+    return kmr_ctl_fail(-ENOENT, "needs the directory %s; create it",
+                        directory);
 }
 
-static char *test_link(const xmlNode *reference, const char *name)
+static kmr_err test_link(const xmlNode *, const char *name)
 {
-    (void)reference;
-    return if_nametoindex(name) != 0 ? NULL
-                                     : g_strdup("does not exist; create it");
+    return if_nametoindex(name) != 0
+               ? 0
+               : kmr_ctl_fail(-ENOENT, "does not exist; create it");
 }
 
-/* Returns NULL if the virsh command lists `name`, or else the problem. */
-static char *test_listed(const char *const *args, const char *name,
-                         const char *problem)
+/* Gets libvirt's XML of an object as a scratch value, if `ret_root` is set. */
+static kmr_err dump(const char *kind, const char *option, const char *name,
+                    const xmlNode **ret_root)
 {
-    g_autofree char *error = NULL;
-    int found = CATCH(&error, kmr_ctl_program_virsh_lists(args, name));
-
-    return found < 0 ? g_strconcat("cannot be checked: ", error, NULL)
-                     : g_strdup(found ? NULL : problem);
-}
-
-/* Gets libvirt's XML of an object, or returns the problem. */
-static char *dump(const char *command, const char *option, const char *name,
-                  xmlDoc **ret_doc)
-{
-    g_autofree char *word = g_strconcat(option, "=", name, NULL);
+    const char *const *args = KMR_ARGV(kmr_ctl_text("%s-dumpxml", kind),
+                                       kmr_ctl_text("%s=%s", option, name));
     g_autofree char *xml = NULL, *error = NULL;
 
-    if (CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV(command, word), NULL,
-                                            TIMEOUT_MS, &xml)) != 0) {
-        return g_strdup_printf("is not available (%s); define it with `virsh "
-                               "%.*s-define`",
-                               g_strdelimit(g_strchomp(error), "\n", ' '),
-                               (int)strcspn(command, "-"), command);
+    if (CATCH(&error, kmr_ctl_program_virsh(args, NULL, TIMEOUT_MS, &xml)) !=
+        0) {
+        return kmr_ctl_fail(
+            -ENOENT, "is not available (%s); define it with `virsh %s-define`",
+            g_strdelimit(g_strchomp(error), "\n", ' '), kind);
     }
-    *ret_doc = kmr_xml_parse(xml, strlen(xml));
-    return NULL;
+    if (ret_root) {
+        *ret_root =
+            xmlDocGetRootElement(kmr_ctl_keep(kmr_xml_parse(xml, strlen(xml)),
+                                              (GDestroyNotify)xmlFreeDoc));
+    }
+    return 0;
 }
 
-static char *test_network(const xmlNode *reference, const char *name)
+static kmr_err test_network(const xmlNode *reference, const char *name)
 {
-    g_autofree char *group =
-        kmr_xml_text(kmr_xml_find(reference, "../@portgroup"));
-    g_autofree char *link = NULL;
-    g_autoptr(xmlDoc) doc = NULL;
-    char *problem = test_listed(KMR_ARGV("net-list", "--name"), name,
-                                "is not active; start it");
-    const xmlNode *root, *n;
+    int active =
+        kmr_ctl_program_virsh_lists(KMR_ARGV("net-list", "--name"), name);
+    const xmlNode *network = NULL;
 
-    if (problem || (problem = dump("net-dumpxml", "--network", name, &doc))) {
-        return problem;
+    if (active < 0) {
+        return kmr_ctl_error_prefix(active, "cannot be checked: ");
     }
-    root = xmlDocGetRootElement(doc);
+    if (!active) {
+        return kmr_ctl_fail(-ENOENT, "is not active; start it");
+    }
+    TRY(dump("net", "--network", name, &network));
+
     /* A network that only forwards to a device is active without it. */
-    link = kmr_xml_text(
-        kmr_xml_find(root, "bridge/@name | forward/interface/@dev"));
-    if (link && if_nametoindex(link) == 0) {
-        return g_strdup_printf("needs the device %s; create it", link);
+    const char *link =
+        kmr_ctl_xml_str(network, "bridge/@name | forward/interface/@dev");
+    const char *group = kmr_ctl_xml_str(reference, "../@portgroup");
+
+    if (*link && if_nametoindex(link) == 0) {
+        return kmr_ctl_fail(-ENOENT, "needs the device %s; create it", link);
     }
-    n = kmr_xml_child(root, "portgroup");
-    while (group && n && !kmr_xml_prop_is(n, "name", group)) {
-        n = kmr_xml_find(n, "following-sibling::portgroup");
+    KMR_XML_EACH(offered, network, "portgroup") {
+        if (kmr_xml_prop_is(offered, "name", group)) {
+            return 0;
+        }
     }
-    return group && !n ? g_strdup_printf("has no port group %s; add it", group)
-                       : NULL;
+    return *group ? kmr_ctl_fail(-ENOENT, "has no port group %s; add it", group)
+                  : 0;
 }
 
 /* A filter can include others, and libvirt refuses a loop among them. */
-static char *test_filter(const xmlNode *reference, const char *name)
+static kmr_err test_filter(const xmlNode *, const char *name)
 {
-    g_autoptr(xmlDoc) doc = NULL;
-    char *problem = dump("nwfilter-dumpxml", "--nwfilter", name, &doc);
+    const xmlNode *filter = NULL;
 
-    (void)reference;
-    for (const xmlNode *n =
-             kmr_xml_child(xmlDocGetRootElement(doc), "filterref");
-         n && !problem; n = kmr_xml_find(n, "following-sibling::filterref")) {
-        g_autofree char *other = kmr_xml_text(kmr_xml_find(n, "@filter"));
-        g_autofree char *inner = other ? test_filter(n, other) : NULL;
+    TRY(dump("nwfilter", "--nwfilter", name, &filter));
+    KMR_XML_EACH(reference, filter, "filterref/@filter") {
+        const char *other = kmr_ctl_xml_str(reference, ".");
 
-        if (inner) {
-            problem = g_strdup_printf("includes %s, which %s", other, inner);
-        }
+        TRY(kmr_ctl_error_prefix(test_filter(reference, other),
+                                 "includes %s, which ", other));
     }
-    return problem;
+    return 0;
 }
 
-static char *test_pool(const xmlNode *reference, const char *name)
+static kmr_err test_pool(const xmlNode *, const char *name)
 {
-    g_autoptr(xmlDoc) doc = NULL;
-
-    (void)reference;
-    return dump("pool-dumpxml", "--pool", name, &doc);
+    return dump("pool", "--pool", name, NULL);
 }
 
-static char *test_secret(const xmlNode *reference, const char *uuid)
+static kmr_err test_secret(const xmlNode *, const char *uuid)
 {
-    g_autoptr(xmlDoc) doc = NULL;
-
-    (void)reference;
-    return dump("secret-dumpxml", "--secret", uuid, &doc);
+    return dump("secret", "--secret", uuid, NULL);
 }
 
 /* virsh prints a secret as "UUID TYPE USAGE". */
-static char *test_usage(const xmlNode *reference, const char *usage)
+static kmr_err test_usage(const xmlNode *, const char *usage)
 {
-    g_autofree char *escaped = g_regex_escape_string(usage, -1);
-    g_autofree char *row = g_strdup_printf("(?m)^ *\\S+ +\\S+ %s *$", escaped);
-    g_autofree char *out = NULL, *error = NULL;
+    g_autofree char *escaped = g_regex_escape_string(usage, -1), *out = NULL;
+    const char *row = kmr_ctl_text("(?m)^ *\\S+ +\\S+ %s *$", escaped);
+    int err =
+        kmr_ctl_program_virsh(KMR_ARGV("secret-list"), NULL, TIMEOUT_MS, &out);
 
-    (void)reference;
-    if (CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV("secret-list"), NULL,
-                                            TIMEOUT_MS, &out)) != 0) {
-        return g_strconcat("cannot be checked: ", error, NULL);
+    TRY(kmr_ctl_error_prefix(err, "cannot be checked: "));
+    if (!g_regex_match_simple(row, out, 0, 0)) {
+        return kmr_ctl_fail(
+            -ENOENT, "does not exist; define it with `virsh secret-define`");
     }
-    return g_regex_match_simple(row, out, 0, 0)
-               ? NULL
-               : g_strdup("does not exist; define it with `virsh "
-                          "secret-define`");
+    return 0;
 }
 
 /* ---- The table ---- */
@@ -205,136 +183,128 @@ static const struct {
       test_directory },
 };
 
-/* Returns the name in the `index`th reference of a row, to free(), or NULL. */
-static char *name_at(const xmlNode *root, size_t row, unsigned index,
-                     const xmlNode **ret_reference)
+#define EACH_REFERENCE(reference, domain, row)                         \
+    KMR_XML_EACH(reference, (domain)->root, "(%s)[normalize-space()]", \
+                 references[row].path)
+
+/* Returns a line for each reference that this node lacks. */
+static const char **find_lacks(const struct kmr_ctl_domain *domain)
 {
-    *ret_reference = kmr_xml_findf(root, "(%s)[normalize-space()][%u]",
-                                   references[row].path, index);
-    return kmr_xml_text(*ret_reference);
-}
+    const char **lacks = NULL;
 
-/* Returns a new object whose keys describe what this node lacks. */
-static json_t *find_lacks(const xmlNode *root)
-{
-    json_t *lacks = json_object();
+    for (size_t row = 0; row < G_N_ELEMENTS(references); row++) {
+        EACH_REFERENCE(reference, domain, row)
+        {
+            const char *name = kmr_ctl_xml_str(reference, ".");
 
-    for (size_t row = 0; root && row < G_N_ELEMENTS(references); row++) {
-        const xmlNode *reference;
-        char *name;
-
-        for (unsigned i = 1; (name = name_at(root, row, i, &reference)); i++) {
-            g_autofree char *problem = references[row].test(reference, name);
-
-            if (problem) {
-                g_autofree char *text =
-                    g_strjoin(" ", references[row].what, name, problem, NULL);
-                g_autofree char *valid = g_utf8_make_valid(text, -1);
-
-                json_object_set_new(lacks, valid, json_true());
+            if (references[row].test(reference, name) != 0) {
+                kmr_ctl_obstacles_add(&lacks, "%s %s %s", references[row].what,
+                                      name, kmr_ctl_last_error());
             }
-            free(name);
         }
     }
     return lacks;
 }
 
-void kmr_ctl_references_check_here(const xmlNode *root, const xmlNode *old,
-                                   json_t *errors)
+void kmr_ctl_references_check_here(const struct kmr_ctl_domain *domain,
+                                   const struct kmr_ctl_domain *old,
+                                   const char ***errors)
 {
-    json_auto_t *lacks = find_lacks(root);
-    json_auto_t *known = find_lacks(json_object_size(lacks) > 0 ? old : NULL);
-    const char *text;
-    json_t *unused;
+    const char **lacks = find_lacks(domain);
+    const char **known = lacks && old ? find_lacks(old) : NULL;
 
-    json_object_foreach(lacks, text, unused) {
-        if (!json_object_get(known, text)) {
-            json_array_append_new(errors, json_string(text));
+    KMR_INFO_EACH(lack, lacks) {
+        if (!kmr_info_contains(known, lack)) {
+            KMR_CTL_APPEND(*errors, lack);
         }
     }
 }
 
 /* ---- All hosts ---- */
 
-json_t *kmr_ctl_references_node(const char *node, const json_t *request)
-{
-    const char *xml = kmr_ctl_json_str(request, "xml");
-    const char *old_xml = kmr_ctl_json_str(request, "old");
-    g_autoptr(xmlDoc) doc = kmr_xml_parse(xml, strlen(xml));
-    g_autoptr(xmlDoc) old = kmr_xml_parse(old_xml, strlen(old_xml));
-    json_t *errors = json_array();
+#define REFERENCES_REQUEST(X, OPTIONAL) \
+    X(xml, TEXT)                        \
+    X(old, TEXT)                        \
+    X(hosts, KEYS) /* Release 0.3 also asks the other nodes. */
+#define REFERENCES_REPLY(X, OPTIONAL) X(items, TEXTS)
+KMR_CTL_TASK(references, REFERENCES_REQUEST, REFERENCES_REPLY,
+             .name = "references", .form = KMR_CTL_REPLY_ITEMS);
 
-    if (json_object_get(json_object_get(request, "hosts"), node)) {
-        kmr_ctl_references_check_here(xmlDocGetRootElement(doc),
-                                      xmlDocGetRootElement(old), errors);
+/* This never fails, because release 0.3 reads only the lines. */
+static kmr_err references_run(const struct references_request *request,
+                              struct references_reply *reply)
+{
+    struct kmr_ctl_domain *domain = NULL;
+
+    if (!kmr_info_contains(request->hosts, kmr_ctl_task_node())) {
+        return 0;
     }
-    return errors;
+    if (kmr_ctl_domain_parse(request->xml, "the domain XML", &domain) != 0) {
+        kmr_ctl_obstacles_add(&reply->items, "%s", kmr_ctl_last_error());
+        return 0;
+    }
+    kmr_ctl_references_check_here(domain, kmr_ctl_domain_try(request->old),
+                                  &reply->items);
+    return 0;
 }
 
-static bool refers_to(const xmlNode *root, size_t row, const char *wanted)
+static bool refers_to(const struct kmr_ctl_domain *domain, size_t row,
+                      const char *name)
 {
-    const xmlNode *reference;
-    bool found = false;
-    char *name;
-
-    for (unsigned i = 1; !found && (name = name_at(root, row, i, &reference));
-         i++) {
-        found = strcmp(name, wanted) == 0;
-        free(name);
+    EACH_REFERENCE(reference, domain, row)
+    {
+        if (strcmp(kmr_ctl_xml_str(reference, "."), name) == 0) {
+            return true;
+        }
     }
-    return found;
+    return false;
 }
 
 /* An edit that adds no reference must not depend on the other nodes. */
-static bool has_new_references(const char *xml, const char *old_xml)
+static bool has_new_references(const struct kmr_ctl_domain *domain,
+                               const struct kmr_ctl_domain *old)
 {
-    g_autoptr(xmlDoc) doc = kmr_xml_parse(xml, strlen(xml));
-    g_autoptr(xmlDoc) old = kmr_xml_parse(old_xml, strlen(old_xml));
-    const xmlNode *root = xmlDocGetRootElement(doc), *reference;
-    bool found = false;
-    char *name;
-
     for (size_t row = 0; row < G_N_ELEMENTS(references); row++) {
-        for (unsigned i = 1; (name = name_at(root, row, i, &reference)); i++) {
-            found |= !old || !refers_to(xmlDocGetRootElement(old), row, name);
-            free(name);
+        EACH_REFERENCE(reference, domain, row)
+        {
+            if (!old || !refers_to(old, row, kmr_ctl_xml_str(reference, "."))) {
+                return true;
+            }
         }
     }
-    return found;
+    return false;
 }
 
-kmr_err kmr_ctl_references_check(const struct kmr_ctl_definition *definition,
+kmr_err kmr_ctl_references_check(const char **hosts,
+                                 const struct kmr_ctl_definition *definition,
                                  const struct kmr_ctl_definition *old)
 {
-    json_auto_t *hosts = NULL, *request = NULL, *results = NULL;
-    g_autoptr(GString) errors = g_string_new(NULL);
-    const char *node;
-    json_t *unused, *line;
-    size_t i;
+    struct references_request request = { .xml = definition->xml,
+                                          .old = old ? old->xml : NULL,
+                                          .hosts = hosts };
+    struct references_answer **answers = NULL;
+    struct kmr_ctl_domain *domain = NULL;
+    const char **errors = NULL;
 
-    if (!has_new_references(definition->xml, old ? old->xml : "")) {
+    TRY(kmr_ctl_domain_parse(definition->xml, definition->vm, &domain));
+    if (!has_new_references(domain, old ? old->domain : NULL)) {
         return 0;
     }
-    if (geteuid() != 0 || kmr_ctl_client_may_have_0_2()) {
-        puts("warning: the hosts are not checked, which needs root, and this "
-             "release of Kemari on all nodes");
+    if (geteuid() != 0) {
+        puts("warning: the hosts are not checked, which needs root");
         return 0;
     }
-    TRY(kmr_ctl_nodes_hosts(definition->vm, &hosts));
-    request = json_pack("{s:s, s:s*, s:O}", "xml", definition->xml, "old",
-                        old ? old->xml : NULL, "hosts", hosts);
-    TRY(kmr_ctl_nodes_run("references", request, &results));
-    json_object_foreach(hosts, node, unused) {
-        if (!json_object_get(results, node)) {
-            printf("warning: %s is offline, and is not checked\n", node);
-        }
-        json_array_foreach(json_object_get(results, node), i, line) {
-            g_string_append_printf(errors, "\n%s: %s", node,
-                                   json_string_value(line));
+    TRY(KMR_CTL_CALL_EACH(references, hosts, &request, &answers));
+    KMR_INFO_EACH(answer, answers) {
+        if (answer->offline) {
+            printf("warning: %s is offline, and is not checked\n",
+                   answer->node);
+        } else {
+            kmr_ctl_obstacles_collect(&errors, answer->node, answer->error,
+                                      answer->reply.items);
         }
     }
-    return errors->len == 0
-               ? 0
-               : kmr_ctl_fail(-EINVAL, "not every host is ready for %s:%s",
-                              definition->vm, errors->str);
+    return kmr_ctl_obstacles_refuse(
+        errors, -EINVAL,
+        kmr_ctl_text("not every host is ready for %s", definition->vm));
 }

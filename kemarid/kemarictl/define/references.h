@@ -9,27 +9,23 @@
  * hosts, are left to provision.h.
  */
 
-#include <jansson.h>
-#include <libxml/tree.h>
-
-#include "kemarictl/util/error.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/vm/definition.h"
 
 /*
- * Appends a text to `errors` for each reference of the <domain> `root` that
- * this node lacks, unless the optional <domain> `old` has it, too.
+ * Adds a line to `errors` (obstacles.h) for each reference of `domain` that
+ * this node lacks, unless the optional `old` domain has it, too.
  */
-void kmr_ctl_references_check_here(const xmlNode *root, const xmlNode *old,
-                                   json_t *errors);
-
-/* Runs the task "references", whose result is such an array. */
-json_t *kmr_ctl_references_node(const char *node, const json_t *request);
+void kmr_ctl_references_check_here(const struct kmr_ctl_domain *domain,
+                                   const struct kmr_ctl_domain *old,
+                                   const char ***errors);
 
 /*
- * Fails if an online host lacks what `definition` refers to, and the optional
- * `old` one does not. Prints a warning for an offline host. Follows error.h.
+ * Fails if one of `hosts` lacks what `definition` refers to, and the optional
+ * `old` one does not. Only prints a warning for an offline host.
  */
-kmr_err kmr_ctl_references_check(const struct kmr_ctl_definition *definition,
+kmr_err kmr_ctl_references_check(const char **hosts,
+                                 const struct kmr_ctl_definition *definition,
                                  const struct kmr_ctl_definition *old);
 
 #endif

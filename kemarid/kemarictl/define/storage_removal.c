@@ -13,39 +13,36 @@
 #include "common/file.h"
 #include "common/proc.h"
 #include "common/safepath.h"
-#include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/image_users.h"
+#include "kemarictl/define/obstacles.h"
 #include "kemarictl/disk/lvm.h"
 #include "kemarictl/disk/replica_images.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/cluster.h"
+#include "kemarictl/vm/definition.h"
 
-#define APPARMOR_PROFILE "/etc/apparmor.d/libvirt/libvirt-%s%s"
+#define APPARMOR_PROFILE "/etc/apparmor.d/libvirt/libvirt-%s"
 #define LIBVIRT_STATE "/var/lib/libvirt/qemu"
 #define LIBVIRT_SHORT_NAME 20
 #define REMOVE_TIMEOUT_MS 20000u
 
-struct survey {
-    json_t *files, *kept, *errors;
-    bool replicated;
-};
+#define SURVEY_REQUEST(X, OPTIONAL) X(vm, TEXT)
+#define SURVEY_REPLY(X, OPTIONAL)    \
+    X(storage, OBJECT(host_storage)) \
+    X(errors, TEXTS)
+KMR_CTL_TASK(survey_storage, SURVEY_REQUEST, SURVEY_REPLY,
+             .name = "survey-storage", .since = KMR_CTL_SINCE_0_4);
 
-/* Makes a key of the message `text`, and frees that. */
-static void note(json_t *set, char *text)
-{
-    g_autofree char *valid = g_utf8_make_valid(text, -1);
-
-    json_object_set_new(set, valid, json_true());
-    g_free(text);
-}
+#define DELETE_REQUEST(X, OPTIONAL) X(hosts, LIST(host_storage))
+#define DELETE_REPLY(X, OPTIONAL) X(errors, TEXTS)
+KMR_CTL_TASK(delete_storage, DELETE_REQUEST, DELETE_REPLY,
+             .name = "delete-storage", .since = KMR_CTL_SINCE_0_4,
+             .destroys = true);
 
 static bool exists(const char *path)
 {
@@ -56,20 +53,31 @@ static bool exists(const char *path)
 
 /* ---- The survey ---- */
 
-static void add_path(struct survey *survey, const char *path)
+static void add(struct survey_storage_reply *survey, const char *path,
+                bool has_data)
+{
+    path = kmr_ctl_text("%s", path);
+    KMR_CTL_APPEND(survey->storage.files, path);
+    if (has_data) {
+        KMR_CTL_APPEND(survey->storage.existing, path);
+    }
+}
+
+static void add_path(struct survey_storage_reply *survey, const char *path)
 {
     g_autofree char *parent = g_path_get_dirname(path);
 
     if (exists(path) && access(parent, W_OK) != 0) {
-        note(survey->errors,
-             g_strdup_printf("kemarid cannot delete %s: %s; delete it yourself",
-                             path, strerror(errno)));
+        kmr_ctl_obstacles_add(
+            &survey->errors, "kemarid cannot delete %s: %s; delete it yourself",
+            path, strerror(errno));
     }
-    json_object_set_new(survey->files, path, json_boolean(exists(path)));
+    add(survey, path, exists(path));
 }
 
 /* Adds `path`, and what Kemari's commands have left beside it. */
-static void add_with_leftovers(struct survey *survey, const char *path)
+static void add_with_leftovers(struct survey_storage_reply *survey,
+                               const char *path)
 {
     g_autofree char *parent = g_path_get_dirname(path);
     g_autofree char *base = g_path_get_basename(path);
@@ -92,7 +100,7 @@ static void add_with_leftovers(struct survey *survey, const char *path)
 }
 
 /* Only root's links are followed, so a guest's QEMU cannot choose the file. */
-static void add_file(struct survey *survey, const char *path)
+static void add_file(struct survey_storage_reply *survey, const char *path)
 {
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
     g_autofree char *target =
@@ -101,7 +109,8 @@ static void add_file(struct survey *survey, const char *path)
             : NULL;
 
     if (fd == -ELOOP) {
-        note(survey->errors, g_strconcat(path, " " KMR_SAFEPATH_REFUSED, NULL));
+        kmr_ctl_obstacles_add(&survey->errors, "%s " KMR_SAFEPATH_REFUSED,
+                              path);
         return;
     }
     /* The link goes last, so that a repeated command finds the image. */
@@ -111,20 +120,19 @@ static void add_file(struct survey *survey, const char *path)
     add_with_leftovers(survey, path);
 }
 
-/* Returns false unless `path` is a logical volume of this node alone. */
-static bool add_volume(struct survey *survey, const char *path)
+/* Returns false unless `path` is a logical volume. */
+static bool add_volume(struct survey_storage_reply *survey, const char *path)
 {
     struct kmr_ctl_lvm_volume volume;
-    char *error = NULL;
 
-    if (!survey->replicated || !g_str_has_prefix(path, "/dev/") ||
+    if (!g_str_has_prefix(path, "/dev/") ||
         QUIETLY(kmr_ctl_lvm_find(path, &volume)) != 0) {
         return false;
     }
-    if (CATCH(&error, kmr_ctl_lvm_check_snapshots(&volume)) != 0) {
-        note(survey->errors, error);
+    if (kmr_ctl_lvm_check_snapshots(&volume) != 0) {
+        kmr_ctl_obstacles_add(&survey->errors, "%s", kmr_ctl_last_error());
     }
-    json_object_set_new(survey->files, path, json_true());
+    add(survey, path, true);
     return true;
 }
 
@@ -136,24 +144,25 @@ static bool is_device(const char *path)
            (stat(path, &status) == 0 && !S_ISREG(status.st_mode));
 }
 
-static void add_disk(struct survey *survey, const xmlNode *disk)
+static void add_disk(struct survey_storage_reply *survey,
+                     const struct kmr_ctl_disk *disk)
 {
-    g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
     const char *reason = NULL;
-    char path[PATH_MAX];
 
-    if (kmr_xml_child(disk, "shareable")) {
+    if (kmr_xml_child(disk->element, "shareable")) {
         reason = "it is shareable";
-    } else if (!kmr_ctl_replica_images_source_path(disk, path)) {
+    } else if (!disk->path || !g_path_is_absolute(disk->path)) {
         reason = "only its server can delete it";
-    } else if (!is_device(path)) {
-        add_file(survey, path);
-    } else if (!add_volume(survey, path) && exists(path)) {
+    } else if (!is_device(disk->path)) {
+        add_file(survey, disk->path);
+    } else if (!(disk->replicated && add_volume(survey, disk->path)) &&
+               exists(disk->path)) {
         reason = "it is a device, and no host's own logical volume";
     }
     if (reason) {
-        note(survey->kept, g_strdup_printf("the disk %s is kept, because %s",
-                                           target, reason));
+        kmr_ctl_obstacles_add(&survey->storage.kept,
+                              "the disk %s is kept, because %s", disk->target,
+                              reason);
     }
 }
 
@@ -161,73 +170,103 @@ static void add_disk(struct survey *survey, const xmlNode *disk)
  * libvirt leaves the directories domain-ID-NAME on a host that has crashed. It
  * shortens a long name, which may then be that of another domain.
  */
-static void add_crash_remains(struct survey *survey,
-                              const struct kmr_domxml *dom, const char *parent)
+static void add_crash_remains(struct survey_storage_reply *survey,
+                              const struct kmr_ctl_domain *domain,
+                              const char *parent)
 {
-    const char *name = kmr_domxml_domain_name(dom);
     g_auto(GStrv) entries = kmr_file_list("%s", parent);
     struct kmr_proc proc;
 
-    if (strlen(name) >= LIBVIRT_SHORT_NAME ||
-        kmr_proc_of_domain(NULL, kmr_domxml_name(dom), NULL, &proc) == 0) {
+    if (strlen(domain->name) >= LIBVIRT_SHORT_NAME ||
+        kmr_proc_of_domain(NULL, domain->vm, NULL, &proc) == 0) {
         return;
     }
     for (char **entry = entries; *entry; entry++) {
         g_auto(GStrv) parts = g_strsplit(*entry, "-", 3);
-        g_autofree char *path = g_build_filename(parent, *entry, NULL);
 
         if (g_strv_length(parts) == 3 && strcmp(parts[0], "domain") == 0 &&
-            strcmp(parts[2], name) == 0) {
-            json_object_set_new(survey->files, path, json_false());
+            strcmp(parts[2], domain->name) == 0) {
+            add(survey, kmr_ctl_text("%s/%s", parent, *entry), false);
         }
     }
 }
 
 /* libvirt's files for a domain outlast a transient one. */
-static void add_host_files(struct survey *survey, const struct kmr_domxml *dom)
+static void add_host_files(struct survey_storage_reply *survey,
+                           const struct kmr_ctl_domain *domain)
 {
-    const char *uuid = kmr_domxml_uuid(dom);
-    g_autofree char *tpm = g_build_filename(KMR_SWTPM_DIR, uuid, NULL);
-    g_autofree char *profile = g_strdup_printf(APPARMOR_PROFILE, uuid, "");
-    g_autofree char *rules = g_strdup_printf(APPARMOR_PROFILE, uuid, ".files");
-    g_autofree char *memory = kmr_saved_state_path(kmr_domxml_name(dom));
+    g_autofree char *memory = kmr_saved_state_path(domain->vm);
 
-    add_with_leftovers(survey, tpm);
+    add_with_leftovers(survey, kmr_ctl_text(KMR_SWTPM_DIR "/%s", domain->uuid));
     add_path(survey, memory);
     /* These have no data, so the preview need not name them. */
-    json_object_set_new(survey->files, profile, json_false());
-    json_object_set_new(survey->files, rules, json_false());
-    add_crash_remains(survey, dom, LIBVIRT_STATE);
-    add_crash_remains(survey, dom, LIBVIRT_STATE "/channel/target");
+    add(survey, kmr_ctl_text(APPARMOR_PROFILE, domain->uuid), false);
+    add(survey, kmr_ctl_text(APPARMOR_PROFILE ".files", domain->uuid), false);
+    add_crash_remains(survey, domain, LIBVIRT_STATE);
+    add_crash_remains(survey, domain, LIBVIRT_STATE "/channel/target");
 }
 
-static void survey_vm(struct survey *survey, const char *vm)
+static void add_users(struct survey_storage_reply *survey,
+                      const xmlNode *config,
+                      const struct kmr_ctl_domain *domain)
 {
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    g_autofree char *nvram = NULL;
-    const xmlNode *disk = NULL;
-    struct kmr_domxml *dom;
-    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
-    char *error = NULL;
+    json_auto_t *files = kmr_info_write_keys(survey->storage.files);
+    json_auto_t *users = json_object();
 
-    if (CATCH(&error, kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG)
-                          ?: kmr_ctl_definition_get(cluster.config, vm,
-                                                    &definition)) != 0 ||
-        !(dom = kmr_ctl_definition_conflict_parse(definition))) {
-        note(survey->errors, error ? error : g_strdup("the XML is invalid"));
-        return;
+    kmr_ctl_image_users_find(config, domain->dom, files, users);
+    KMR_INFO_EACH(user, kmr_info_read_keys(kmr_ctl_task_pool(), users)) {
+        kmr_ctl_obstacles_add(&survey->errors, "%s", user);
     }
-    survey->replicated = definition->storage == KMR_CTL_STORAGE_REPLICATED;
-    while ((disk = kmr_domxml_next_writable(dom, disk))) {
+}
+
+static kmr_err survey_storage_run(const struct survey_storage_request *request,
+                                  struct survey_storage_reply *survey)
+{
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = { 0 };
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+
+    survey->storage.node = kmr_ctl_task_node();
+    if (kmr_ctl_settings()->vote_only) {
+        return 0;
+    }
+    TRY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
+    TRY(kmr_ctl_definition_get(cluster.config, request->vm, &definition));
+
+    struct kmr_ctl_domain *domain = definition->domain;
+
+    if (!domain) {
+        return kmr_ctl_fail(-EBADMSG, "the XML is invalid");
+    }
+    kmr_ctl_domain_set_replicated(domain, definition->storage ==
+                                              KMR_CTL_STORAGE_REPLICATED);
+    KMR_CTL_EACH_WRITABLE(disk, domain) {
         add_disk(survey, disk);
     }
-    if ((nvram = kmr_ctl_replica_images_nvram(dom)) && !is_device(nvram)) {
-        add_file(survey, nvram);
+    if (domain->nvram && !is_device(domain->nvram)) {
+        add_file(survey, domain->nvram);
     }
-    add_host_files(survey, dom);
-    kmr_ctl_image_users_find(cluster.config, dom, survey->files,
-                             survey->errors);
-    kmr_domxml_free(dom);
+    add_host_files(survey, domain);
+    add_users(survey, cluster.config, domain);
+    return 0;
+}
+
+kmr_err kmr_ctl_storage_removal_survey(const char **hosts, const char *vm,
+                                       struct kmr_info_host_storage ***ret_list)
+{
+    struct survey_storage_request request = { .vm = vm };
+    struct survey_storage_answer **answers = NULL;
+    struct kmr_info_host_storage **list = NULL;
+    const char **errors = NULL;
+
+    TRY(KMR_CTL_CALL_ALL(survey_storage, hosts, &request, &answers));
+    KMR_INFO_EACH(answer, answers) {
+        kmr_ctl_obstacles_collect(&errors, answer->node, "",
+                                  answer->reply.errors);
+        KMR_CTL_APPEND(list, &answer->reply.storage);
+    }
+    TRY(kmr_ctl_obstacles_refuse(errors, -EBUSY, "nothing was removed"));
+    *ret_list = list;
+    return 0;
 }
 
 /* ---- The deletion ---- */
@@ -268,35 +307,37 @@ static kmr_err delete_file(const char *path)
                : kmr_ctl_error_file("delete", path, err);
 }
 
-static void delete_all(json_t *files, json_t *errors)
+static kmr_err delete_storage_run(const struct delete_storage_request *request,
+                                  struct delete_storage_reply *reply)
 {
-    const char *path;
-    json_t *unused;
+    const struct kmr_info_host_storage *own =
+        KMR_INFO_FIND(request->hosts, node, kmr_ctl_task_node());
 
-    json_object_foreach(files, path, unused) {
-        char *error = NULL;
+    KMR_INFO_EACH(path, own ? own->files : NULL) {
+        int err = g_str_has_prefix(path, "/dev/") ? delete_volume(path)
+                                                  : delete_file(path);
 
-        if ((g_str_has_prefix(path, "/dev/")
-                 ? CATCH(&error, delete_volume(path))
-                 : CATCH(&error, delete_file(path)))) {
-            note(errors, error);
+        if (err) {
+            kmr_ctl_obstacles_add(&reply->errors, "%s", kmr_ctl_last_error());
         }
     }
+    return 0;
 }
 
-json_t *kmr_ctl_storage_removal_node(const char *node, const json_t *request)
+kmr_err kmr_ctl_storage_removal_delete(struct kmr_info_host_storage **list)
 {
-    const json_t *surveys = json_object_get(request, "surveys");
-    struct survey survey = { json_object(), json_object(), json_object(),
-                             false };
+    struct delete_storage_request request = { .hosts = list };
+    struct delete_storage_answer **answers = NULL;
+    const char **hosts = NULL, **errors = NULL;
 
-    if (surveys) {
-        delete_all(json_object_get(json_object_get(surveys, node), "files"),
-                   survey.errors);
-    } else if (json_object_get(json_object_get(request, "hosts"), node) &&
-               !kmr_ctl_settings()->vote_only) {
-        survey_vm(&survey, kmr_ctl_json_str(request, "vm"));
+    KMR_INFO_EACH(storage, list) {
+        KMR_CTL_APPEND(hosts, storage->node);
     }
-    return json_pack("{s:o, s:o, s:o}", "files", survey.files, "kept",
-                     survey.kept, "errors", survey.errors);
+    TRY(KMR_CTL_CALL_ALL(delete_storage, hosts, &request, &answers));
+    KMR_INFO_EACH(answer, answers) {
+        kmr_ctl_obstacles_collect(&errors, answer->node, "",
+                                  answer->reply.errors);
+    }
+    return kmr_ctl_obstacles_refuse(errors, -EBUSY,
+                                    "not all images were deleted");
 }

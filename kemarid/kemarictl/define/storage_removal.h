@@ -2,20 +2,24 @@
 #ifndef KMR_KEMARICTL_DEFINE_STORAGE_REMOVAL_H
 #define KMR_KEMARICTL_DEFINE_STORAGE_REMOVAL_H
 
-/*
- * One node's part of `kemarictl undefine --remove-all-storage`.
- *
- * The request for a survey has "vm", and "hosts" as from nodes.h. The result
- * has "files", which maps each path to be deleted to whether it exists now, and
- * "kept", whose keys are lines about the disks that stay.
- *
- * The request for the deletion has "surveys", those results by node.
- *
- * The keys of "errors" in either result are the obstacles.
- */
+/* Lists and deletes the files for `kemarictl undefine --remove-all-storage`. */
 
-#include <jansson.h>
+#include "kemarictl/vm/task.h"
 
-json_t *kmr_ctl_storage_removal_node(const char *node, const json_t *request);
+/* This is what a VM has on one host. */
+#define KMR_CTL_HOST_STORAGE(X, OPTIONAL)                               \
+    X(node, TEXT)                                                       \
+    X(files, KEYS)    /* the paths to delete, in this order */          \
+    X(existing, KEYS) /* those of them that exist now, and have data */ \
+    X(kept, TEXTS)    /* lines about the disks that stay */
+KMR_INFO_TYPE(host_storage, KMR_CTL_HOST_STORAGE);
+
+/* Gets a scratch list. Fails if a host is offline, or knows of an obstacle. */
+kmr_err kmr_ctl_storage_removal_survey(
+    const char **hosts, const char *vm,
+    struct kmr_info_host_storage ***ret_list);
+
+/* Deletes the files of such a list. Fails unless all its hosts have done so. */
+kmr_err kmr_ctl_storage_removal_delete(struct kmr_info_host_storage **list);
 
 #endif

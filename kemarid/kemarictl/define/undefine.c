@@ -8,6 +8,8 @@
 #include <stdio.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/define/obstacles.h"
+#include "kemarictl/define/storage_removal.h"
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/json.h"
@@ -22,39 +24,14 @@
 struct removal {
     bool only_definition; /* The resource stays, with its `config` file. */
     char *obstacle;       /* why the nodes keep their records, or NULL */
-    json_t *surveys;      /* by node (storage_removal.h), or NULL */
+    struct kmr_info_host_storage **storage; /* what is deleted, or NULL */
 };
 
 /* ---- The storage ---- */
 
-/* Runs the task on all nodes, and fails with the obstacles that they name. */
-static kmr_err ask_nodes(json_t *request, const char *failure,
-                         json_t **ret_results)
-{
-    g_autoptr(GString) errors = g_string_new(NULL);
-    json_auto_t *results = NULL;
-    int err = kmr_ctl_nodes_run("storage", request, &results);
-    const char *node, *line;
-    json_t *result, *unused;
-
-    json_object_foreach(results, node, result) {
-        json_object_foreach(json_object_get(result, "errors"), line, unused) {
-            g_string_append_printf(errors, "\n%s: %s", node, line);
-        }
-    }
-    if (errors->len > 0) {
-        return kmr_ctl_fail(-EBUSY, "%s:%s", failure, errors->str);
-    }
-    if (ret_results) {
-        *ret_results = json_incref(results);
-    }
-    return err;
-}
-
 static kmr_err survey_storage(struct kmr_ctl_operation *op)
 {
     struct removal *removal = op->state;
-    json_auto_t *hosts = NULL, *request = NULL;
 
     if (removal->obstacle) {
         return kmr_ctl_fail(-EBUSY,
@@ -67,42 +44,29 @@ static kmr_err survey_storage(struct kmr_ctl_operation *op)
         return 0;
     }
     TRY(kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_DEFINITION));
-    TRY(kmr_ctl_nodes_hosts(op->vm.name, &hosts));
-    request = json_pack("{s:s, s:O}", "vm", op->vm.name, "hosts", hosts);
-    return ask_nodes(request, "nothing was removed", &removal->surveys);
+    return kmr_ctl_storage_removal_survey(
+        kmr_ctl_nodes_hosts(op->vm.cluster.config, op->vm.name), op->vm.name,
+        &removal->storage);
 }
 
 static void preview_storage(struct kmr_ctl_operation *op)
 {
     const struct removal *removal = op->state;
-    json_auto_t *kept = json_object();
-    const char *key;
-    json_t *value;
+    const char **kept = NULL;
 
-    json_object_foreach(removal->surveys, key, value) {
-        const char *path;
-        json_t *exists;
-
-        json_object_update(kept, json_object_get(value, "kept"));
-        json_object_foreach(json_object_get(value, "files"), path, exists) {
-            if (json_is_true(exists)) {
-                kmr_ctl_operation_loses(op, "  %s: %s is deleted", key, path);
-            }
+    KMR_INFO_EACH(host, removal->storage) {
+        KMR_INFO_EACH(path, host->existing) {
+            kmr_ctl_operation_loses(op, "  %s: %s is deleted", host->node,
+                                    path);
+        }
+        KMR_INFO_EACH(line, host->kept) {
+            kmr_ctl_obstacles_add(&kept, "%s", line);
         }
     }
-    json_object_foreach(kept, key, value) {
-        printf("  %s\n", key);
+    KMR_INFO_EACH(line, kept) {
+        printf("  %s\n", line);
     }
     puts("Its backups, base images and other read-only files are kept.");
-}
-
-static kmr_err delete_storage(const struct removal *removal)
-{
-    json_auto_t *request = json_pack("{s:O?}", "surveys", removal->surveys);
-
-    return removal->surveys
-               ? ask_nodes(request, "not all images were deleted", NULL)
-               : 0;
 }
 
 /* ---- The plan ---- */
@@ -209,7 +173,7 @@ static kmr_err remove_vm(struct kmr_ctl_operation *op)
     struct removal *removal = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
 
-    TRY(delete_storage(removal));
+    TRY(kmr_ctl_storage_removal_delete(removal->storage));
     TRY(kmr_ctl_vm_delete_resource(vm));
     if (removal->obstacle ||
         CATCH(&removal->obstacle, release_disks(vm)) != 0) {
@@ -217,7 +181,7 @@ static kmr_err remove_vm(struct kmr_ctl_operation *op)
     }
     /* Until it forgets the VM, kemarid replaces a missing TPM state image. */
     TRY(kmr_ctl_records_forget(vm));
-    return delete_storage(removal);
+    return kmr_ctl_storage_removal_delete(removal->storage);
 }
 
 static kmr_err run(struct kmr_ctl_operation *op)
@@ -249,7 +213,6 @@ static void clear(void *state)
     struct removal *removal = state;
 
     g_free(removal->obstacle);
-    json_decref(removal->surveys);
 }
 
 static const struct kmr_ctl_option options[] = {

@@ -12,19 +12,12 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include <glib.h>
-
 #include "common/clock.h"
 #include "common/ipc.h"
-#include "hypervisor/stream_address.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/util/settings.h"
 #include "kemarictl/util/tls_channel.h"
-#include "kemarictl/vm/client.h"
-#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/remote.h"
+#include "kemarictl/vm/task.h"
 
-#define FIRST_PROTOCOL 20 /* An older kemarid does not answer the task. */
 #define MEET_MS 4000
 
 #define PINGS 15
@@ -38,18 +31,33 @@
 #define PAUSE_MAX_US 100000 /* After a longer one, TCP would start slowly. */
 #define BURSTS_MAX_US 3000000
 
+/* Without a key, the peer only replies where it will listen. */
+#define LINK_REQUEST(X, OPTIONAL) \
+    X(node, TEXT)                 \
+    X(peer, TEXT)                 \
+    X(addresses, TEXT)            \
+    X(port, INT)                  \
+    OPTIONAL(key, TEXT)
+#define LINK_REPLY(X, OPTIONAL) \
+    X(addresses, TEXT)          \
+    X(port, INT)                \
+    X(round_trip_us, INT)       \
+    X(bytes_per_s, INT)
+KMR_CTL_TASK(link, LINK_REQUEST, LINK_REPLY, .name = "link",
+             .form = KMR_CTL_REPLY_IN_OUT);
+
 /* A message begins with its size, and the size 0 ends the probe. */
 static kmr_err acknowledge_all(struct kmr_ctl_tls_channel *channel,
                                char *buffer)
 {
     for (;;) {
         uint32_t size = 0;
-        int err = kmr_ctl_tls_channel_pass(channel, false, (char *)&size,
-                                           sizeof(size));
 
+        TRY(kmr_ctl_tls_channel_pass(channel, false, (char *)&size,
+                                     sizeof(size)));
         size = GUINT32_FROM_BE(size);
-        if (err || size < sizeof(size) || size > BURST_MAX_BYTES) {
-            return err;
+        if (size < sizeof(size) || size > BURST_MAX_BYTES) {
+            return 0;
         }
         TRY(kmr_ctl_tls_channel_pass(channel, false, buffer,
                                      size - sizeof(size)));
@@ -104,107 +112,69 @@ static kmr_err measure_rate(struct kmr_ctl_tls_channel *channel, char *buffer,
 }
 
 static kmr_err measure(struct kmr_ctl_tls_channel *channel, char *buffer,
-                       json_t *result)
+                       struct link_reply *reply)
 {
     uint64_t trips_us[PINGS];
     double bytes_per_s = 0;
-    int err = 0;
 
-    for (int i = 0; !err && i < PINGS; i++) {
+    for (int i = 0; i < PINGS; i++) {
         g_usleep(PING_PAUSE_US);
-        err = exchange(channel, buffer, PING_BYTES, &trips_us[i]);
-    }
-    if (err) {
-        return err;
+        TRY(exchange(channel, buffer, PING_BYTES, &trips_us[i]));
     }
     qsort(trips_us, PINGS, sizeof(*trips_us), compare);
     TRY(measure_rate(channel, buffer, trips_us[0], &bytes_per_s));
-    json_object_update_new(result,
-                           json_pack("{s:I, s:I}", "round_trip_us",
-                                     (json_int_t)trips_us[PINGS / 2],
-                                     "bytes_per_s", (json_int_t)bytes_per_s));
+    reply->round_trip_us = (long long)trips_us[PINGS / 2];
+    reply->bytes_per_s = (long long)bytes_per_s;
     return kmr_ctl_tls_channel_pass(channel, true, (char *)&(uint32_t){ 0 },
                                     sizeof(uint32_t));
 }
 
-static kmr_err meet(bool listens, const json_t *request, json_t *result)
+static kmr_err link_run(const struct link_request *request,
+                        struct link_reply *reply)
 {
-    g_autofree char *buffer = g_malloc0(BURST_MAX_BYTES);
-    struct kmr_ctl_tls_channel *channel = NULL;
-    int err =
-        kmr_ctl_tls_channel_open(listens,
-                                 kmr_ctl_json_str(request, "addresses"),
-                                 (unsigned)kmr_ctl_json_int(request, "port"),
-                                 kmr_ctl_json_str(request, "key"), MEET_MS,
-                                 &channel);
-
-    if (!err) {
-        err = listens ? acknowledge_all(channel, buffer)
-                      : measure(channel, buffer, result);
-    }
-    kmr_ctl_tls_channel_free(channel);
-    return err;
-}
-
-static void offer(json_t *result)
-{
-    json_auto_t *health =
-        kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const char *addresses = kmr_ctl_json_str(health, "replication_address");
-    const struct kmr_config *config = kmr_ctl_settings();
-    unsigned port = kmr_stream_address_last_free(addresses, config->port_first,
-                                                 config->port_last);
-
-    json_object_update_new(result, json_pack("{s:s, s:i}", "addresses",
-                                             addresses, "port", (int)port));
-}
-
-json_t *kmr_ctl_link_probe_node(const char *node, const json_t *request)
-{
-    bool listens = kmr_ctl_json_is(request, "peer", node);
-    json_auto_t *result = json_object();
-    g_autofree char *error = NULL, *out = NULL;
-
     if (!g_getenv(KMR_IPC_ENCRYPTED_ENV)) {
-        error = g_strdup("the cluster has no key to secure the measurement");
-    } else if (!json_object_get(request, "key")) {
-        offer(result);
-    } else if (listens || kmr_ctl_json_is(request, "node", node)) {
-        CATCH(&error, meet(listens, request, result));
+        return kmr_ctl_fail(-EPERM,
+                            "the cluster has no key to secure the measurement");
     }
-    out = json_dumps(result, JSON_COMPACT);
-    return json_pack("{s:s, s:s*}", "out", out, "error", error);
-}
+    if (!request->has_key) {
+        struct kmr_ctl_endpoint endpoint = kmr_ctl_remote_endpoint();
 
-/* Adds the result of `node` to `request`. */
-static kmr_err run_on(const char *node, json_t *request)
-{
-    g_autofree char *out = NULL;
-    int err = kmr_ctl_nodes_run_on(node, "link", request, &out);
-
-    if (!err) {
-        json_object_update_new(request, json_loads(out, 0, NULL));
+        reply->addresses = endpoint.addresses;
+        reply->port = endpoint.port;
+        return 0;
     }
-    return err;
+
+    bool listens = strcmp(request->peer, kmr_ctl_task_node()) == 0;
+    g_autofree char *buffer = g_malloc0(BURST_MAX_BYTES);
+    g_autoptr(kmr_ctl_tls_channel) channel = NULL;
+
+    TRY(kmr_ctl_tls_channel_open(listens, request->addresses,
+                                 (unsigned)request->port, request->key, MEET_MS,
+                                 &channel));
+    return listens ? acknowledge_all(channel, buffer)
+                   : measure(channel, buffer, reply);
 }
 
 kmr_err kmr_ctl_link_probe(const char *node, const struct kmr_info_member *peer,
                            struct kmr_ctl_link_probe *ret_probe)
 {
-    json_auto_t *request = json_pack("{s:s}", "peer", peer->name);
-    g_autofree char *key = kmr_ctl_tls_channel_key();
+    struct link_request request = { .node = node, .peer = peer->name };
+    const char *ends[] = { node, peer->name, NULL };
+    struct link_answer **answers = NULL;
+    struct link_reply offer;
 
-    if (!peer->responsive || peer->protocol < FIRST_PROTOCOL) {
-        return kmr_ctl_fail(-EHOSTDOWN, "its kemarid is %s",
-                            peer->responsive ? "too old" : "offline");
+    if (!peer->responsive) {
+        return kmr_ctl_fail(-EHOSTDOWN, "its kemarid is offline");
     }
-    TRY(run_on(peer->name, request));
-    json_object_set_new(request, "key", json_string(key));
-    TRY(run_on(node, request));
+    TRY(KMR_CTL_CALL(link, peer->name, &request, &offer));
+    request.addresses = offer.addresses;
+    request.port = offer.port;
+    KMR_INFO_SET(&request, key,
+                 kmr_ctl_keep(kmr_ctl_tls_channel_key(), g_free));
+    TRY(KMR_CTL_CALL_ALL(link, ends, &request, &answers));
     *ret_probe = (struct kmr_ctl_link_probe){
-        .round_trip_s =
-            (double)kmr_ctl_json_int(request, "round_trip_us") / 1e6,
-        .bytes_per_s = (double)kmr_ctl_json_int(request, "bytes_per_s"),
+        .round_trip_s = (double)answers[0]->reply.round_trip_us / 1e6,
+        .bytes_per_s = (double)answers[0]->reply.bytes_per_s,
     };
     return 0;
 }

@@ -4,8 +4,6 @@
 
 /* Measures the replication link from this node to another one. */
 
-#include <jansson.h>
-
 #include "common/info.h"
 #include "kemarictl/util/error.h"
 
@@ -16,8 +14,5 @@ struct kmr_ctl_link_probe {
 /* Measures the link to `peer` in a fraction of a second; see error.h. */
 kmr_err kmr_ctl_link_probe(const char *node, const struct kmr_info_member *peer,
                            struct kmr_ctl_link_probe *ret_probe);
-
-/* Runs a node's part of that; see node_task.c. */
-json_t *kmr_ctl_link_probe_node(const char *node, const json_t *request);
 
 #endif

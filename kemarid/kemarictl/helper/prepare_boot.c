@@ -16,30 +16,33 @@
 #include "kemarictl/vm/pending_edit.h"
 #include "kemarictl/vm/site_record.h"
 
-static int prepare_boot_main(const struct kmr_ctl_args *args)
+static kmr_err prepare_boot(const char *vm, const char *node)
 {
-    const char *vm = args->operands[0], *node = args->operands[1];
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
-    g_autofree char *error = NULL;
 
     /* Each step knows whether it can do without the CIB. */
     QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
-    if (CATCH(&error, kmr_ctl_site_record_check_boot(&cluster, vm)) == 0) {
-        CATCH(&error, kmr_ctl_precondition_prepare_boot(node));
-    }
-    if (!error && kmr_saved_state_exists(vm)) {
+    TRY(kmr_ctl_site_record_check_boot(&cluster, vm));
+    TRY(kmr_ctl_precondition_prepare_boot(node));
+    if (kmr_saved_state_exists(vm)) {
         g_autofree char *path = kmr_saved_state_path(vm);
 
-        CATCH(&error, kmr_ctl_transfer_save_prepare(&cluster, vm, node));
         fputs(path, stdout);
-    } else if (!error) {
-        g_autofree char *target =
-            kmr_ctl_device_change_unfilled(cluster.config, vm, node);
-
-        fputs(target ? target : "", stdout);
-        kmr_ctl_pending_edit_clear(&cluster, vm);
+        return kmr_ctl_transfer_save_prepare(&cluster, vm, node);
     }
-    return kmr_ctl_error_exit_status(error);
+
+    g_autofree char *target =
+        kmr_ctl_device_change_unfilled(cluster.config, vm, node);
+
+    fputs(target ? target : "", stdout);
+    kmr_ctl_pending_edit_clear(&cluster, vm);
+    return 0;
+}
+
+static int prepare_boot_main(const struct kmr_ctl_args *args)
+{
+    return kmr_ctl_error_report(
+        prepare_boot(args->operands[0], args->operands[1]));
 }
 
 KMR_CTL_COMMAND(prepare_boot) = {

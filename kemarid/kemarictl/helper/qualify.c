@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Passes the requests of kemari-qualify on; see qualify/README.md. */
-#include "kemarictl/helper/qualify.h"
-
+#include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
 
-#include <glib.h>
-
 #include "common/ipc.h"
 #include "kemarictl/util/command.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/task.h"
 
 /* kemarid ends a task after 60 s, which lies between these two. */
 #define STEP_TIMEOUT_MS 55000u
@@ -45,38 +42,41 @@ static int request_main(const struct kmr_ctl_args *args)
     return KMR_CTL_SUCCESS;
 }
 
-json_t *kmr_ctl_qualify_node(const char *node, const json_t *request)
-{
-    g_autofree char *input = NULL, *out = NULL, *error = NULL;
+/* This runs a step. kemari-qualify defines the other members, and the reply. */
+#define QUALIFY_REQUEST(X, OPTIONAL) X(nodes, KEYS)
+KMR_CTL_TASK(qualify, QUALIFY_REQUEST, KMR_CTL_NO_FIELDS, .name = "qualify");
 
-    if (!json_object_get(json_object_get(request, "nodes"), node)) {
-        return json_object();
+static kmr_err qualify_run(const struct qualify_request *request,
+                           struct qualify_reply *reply)
+{
+    g_autofree char *input = json_dumps(request->source, JSON_COMPACT);
+    g_autofree char *out = NULL;
+
+    /* Release 0.3 asks all nodes. */
+    if (!kmr_info_contains(request->nodes, kmr_ctl_task_node())) {
+        return 0;
     }
-    input = json_dumps(request, JSON_COMPACT);
-    if (CATCH(&error,
-              kmr_ctl_program_run(KMR_ARGV("kemari-qualify", "--node-step"),
-                                  input, STEP_TIMEOUT_MS, &out)) != 0) {
-        return json_pack("{s:s}", "error", error);
-    }
-    return json_loads(out, 0, NULL);
+    TRY(kmr_ctl_program_run(KMR_ARGV("kemari-qualify", "--node-step"), input,
+                            STEP_TIMEOUT_MS, &out));
+    reply->source = kmr_ctl_keep_json(json_loads(out, 0, NULL));
+    return reply->source ? 0 : kmr_ctl_fail(-EBADMSG, "the step has no result");
 }
 
-json_t *kmr_ctl_qualify_forget(const char *node, const json_t *request)
-{
-    const char *vm = kmr_ctl_json_str(request, "vm");
-    g_autofree char *out = NULL, *error = NULL, *lock = NULL;
-    int code = kmr_ipc_call(2, KMR_ARGV("forget", vm), KMR_CTL_CLIENT_WAIT_MS,
-                            &out, &error);
+/*
+ * This makes kemarid forget a throwaway VM. It is not a step, because a
+ * vote-only node lacks kemari-qualify.
+ */
+#define FORGET_REQUEST(X, OPTIONAL) X(vm, TEXT)
+KMR_CTL_TASK(qualify_forget, FORGET_REQUEST, KMR_CTL_NO_FIELDS,
+             .name = "qualify-forget");
 
-    (void)node;
-    if (code != 0) {
-        return json_pack("{s:s}", "error",
-                         code < 0 ? kmr_ctl_client_strerror(code) : error);
-    }
-    /* A vote-only node has no kemari-qualify that would remove this file. */
-    lock = g_strdup_printf(KMR_CTL_RUN_DIR "/%s.replica.lock", vm);
-    unlink(lock);
-    return json_object();
+static kmr_err qualify_forget_run(const struct qualify_forget_request *request,
+                                  struct qualify_forget_reply *)
+{
+    TRY(kmr_ctl_client_call(KMR_ARGV("forget", request->vm),
+                            KMR_CTL_CLIENT_WAIT_MS, NULL));
+    unlink(kmr_ctl_text(KMR_CTL_RUN_DIR "/%s.replica.lock", request->vm));
+    return 0;
 }
 
 KMR_CTL_COMMAND(request) = {

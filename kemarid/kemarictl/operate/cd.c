@@ -10,6 +10,7 @@
 #include "kemarictl/define/checksum.h"
 #include "kemarictl/operate/device_change.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/nodes.h"
 
 /* Makes the <disk> `drive` name the ISO image `path`, or none for NULL. */
 static void set_medium(xmlNode *drive, const char *path)
@@ -71,7 +72,9 @@ static kmr_err check(struct kmr_ctl_operation *op)
         (err = kmr_ctl_device_change_provision(change, false))) {
         return err;
     }
-    return kmr_ctl_checksum_compare_disk(op->vm.definition, defined);
+    return kmr_ctl_checksum_compare_disk(
+        kmr_ctl_nodes_hosts(op->vm.cluster.config, op->vm.name),
+        op->vm.definition, defined);
 }
 
 static kmr_err change_medium(struct kmr_ctl_operation *op)

@@ -15,6 +15,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/protection.h"
+#include "kemarictl/vm/remote.h"
 #include "storage/image.h"
 
 /* If the command is killed, the protection resumes after this time. */
@@ -135,7 +136,7 @@ kmr_err kmr_ctl_device_change_virsh(const struct kmr_ctl_device_change *change,
     if (vm->runs_here) {
         return kmr_ctl_program_virsh(args, input, VIRSH_TIMEOUT_MS, ret_out);
     }
-    return kmr_ctl_nodes_virsh(vm->primary, args, input, ret_out);
+    return kmr_ctl_remote_virsh(vm->primary, args, input, ret_out);
 }
 
 kmr_err kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change)
@@ -158,6 +159,8 @@ kmr_err kmr_ctl_device_change_provision(
     g_autofree char *xml = kmr_edit_serialize(kmr_domxml_doc(change->defined));
     struct kmr_ctl_provision provision = change->provision;
 
+    provision.hosts =
+        kmr_ctl_nodes_hosts(change->op->vm.cluster.config, change->vm);
     if (!apply) {
         puts("Checking all hosts");
     }

@@ -25,6 +25,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/nodes.h"
 
 #define UNPLUG_TIMEOUT_MS 30000
 #define STORE_TIMEOUT_MS 30000u
@@ -379,7 +380,9 @@ static kmr_err check_attach(struct kmr_ctl_operation *op)
         !kmr_xml_is(change->device, "disk")) {
         return err;
     }
-    return kmr_ctl_checksum_compare_disk(op->vm.definition, change->device);
+    return kmr_ctl_checksum_compare_disk(
+        kmr_ctl_nodes_hosts(op->vm.cluster.config, op->vm.name),
+        op->vm.definition, change->device);
 }
 
 /* Restores the definition, if libvirt has certainly not attached the device. */

@@ -27,23 +27,19 @@
 
 #define ROUNDS_MAX 8 /* It takes four, unless the guest moves by itself. */
 
-/* Runs a step on `hosts`, and adds each output to the optional `outputs`. */
-static kmr_err run_step(const struct kmr_ctl_move_disk *move, json_t *hosts,
+/* Runs a step on one host after the other. Gets the optional outputs by host. */
+static kmr_err run_step(struct kmr_ctl_move_disk *move, const char **hosts,
                         const char *step, json_t *outputs)
 {
-    const char *node;
-    json_t *unused;
+    move->request.step = step;
+    KMR_INFO_EACH(node, hosts) {
+        struct move_disk_reply reply;
 
-    json_object_set_new(move->request, "step", json_string(step));
-    json_object_foreach(hosts, node, unused) {
-        g_autofree char *out = NULL;
-        int err = kmr_ctl_nodes_run_on(node, "move-disk", move->request, &out);
-
-        if (err) {
-            return kmr_ctl_error_prefix(err, "%s: ", node);
-        }
-        if (*out) {
-            json_object_set_new(outputs, node, json_string(out));
+        TRY(kmr_ctl_error_prefix(KMR_CTL_CALL(move_disk, node, &move->request,
+                                              &reply),
+                                 "%s: ", node));
+        if (*reply.out) {
+            json_object_set_new(outputs, node, json_string(reply.out));
         }
     }
     return 0;
@@ -52,7 +48,7 @@ static kmr_err run_step(const struct kmr_ctl_move_disk *move, json_t *hosts,
 /* Checks or creates the empty images, and leaves the new path in the XML. */
 static kmr_err provide_images(struct kmr_ctl_move_disk *move, bool apply)
 {
-    const char *new = kmr_ctl_json_str(move->request, "new");
+    const char *new = move->request.new;
     g_autofree char *empty = g_strconcat(new, KMR_CTL_MOVE_DISK_EMPTY, NULL);
     int err;
 
@@ -130,10 +126,12 @@ static kmr_err begin(struct kmr_ctl_operation *op, const char *target,
 
     TRY(kmr_ctl_device_change_begin(op));
     TRY(select_disk(move, target));
-    TRY(kmr_ctl_nodes_hosts(op->vm.name, &move->hosts));
+    move->hosts = kmr_ctl_nodes_hosts(op->vm.cluster.config, op->vm.name);
     kmr_xml_prop(move->source, "file", old, sizeof(old));
     move->request =
-        json_pack("{s:s, s:s, s:s}", "vm", op->vm.name, "old", old, "new", new);
+        (struct move_disk_request){ .vm = op->vm.name,
+                                    .old = kmr_ctl_text("%s", old),
+                                    .new = kmr_ctl_text("%s", new) };
     return 0;
 }
 
@@ -141,20 +139,18 @@ static kmr_err begin(struct kmr_ctl_operation *op, const char *target,
 static kmr_err find_origin(struct kmr_ctl_move_disk *move)
 {
     json_auto_t *origins = json_object();
-    int err = run_step(move, move->hosts, "origin", origins);
-    json_t *origin = json_object_get(origins, move->change.op->vm.primary);
-    const char *node;
-    json_t *unused;
 
-    json_object_foreach(move->hosts, node, unused) {
-        if (!err && !json_equal(json_object_get(origins, node), origin)) {
-            err = kmr_ctl_fail(-ENOENT, "%s does not know the old path", node);
+    TRY(run_step(move, move->hosts, "origin", origins));
+
+    const char *origin = kmr_ctl_json_str(origins, move->change.op->vm.primary);
+
+    KMR_INFO_EACH(node, move->hosts) {
+        if (!*origin || !kmr_ctl_json_is(origins, node, origin)) {
+            return kmr_ctl_fail(-ENOENT, "%s does not know the old path", node);
         }
     }
-    if (err) {
-        return err;
-    }
-    return json_object_set(move->request, "old", origin);
+    move->request.old = kmr_ctl_text("%s", origin);
+    return 0;
 }
 
 static void announce_undo(struct kmr_ctl_move_disk *move)
@@ -163,8 +159,7 @@ static void announce_undo(struct kmr_ctl_move_disk *move)
     printf("Plan: disk %s of %s returns to %s on each host.\n"
            "Its new images are deleted. The guest may be handed over, and is "
            "unprotected during the resyncs.\n",
-           move->change.name, move->change.vm,
-           kmr_ctl_json_str(move->request, "old"));
+           move->change.name, move->change.vm, move->request.old);
 }
 
 void kmr_ctl_move_disk_plan_undo(struct kmr_ctl_operation *op)
@@ -190,16 +185,14 @@ void kmr_ctl_move_disk_plan_undo(struct kmr_ctl_operation *op)
 /* Returns true if the request reverses a move that was given up. */
 static bool turn_around(struct kmr_ctl_move_disk *move)
 {
-    json_auto_t *forward = move->request;
+    const struct move_disk_request forward = move->request;
 
-    move->request = json_copy(forward);
-    json_object_set(move->request, "new", json_object_get(forward, "old"));
+    move->request.new = forward.old;
     if (QUIETLY(find_origin(move)) == 0 &&
-        json_equal(json_object_get(move->request, "old"),
-                   json_object_get(forward, "new"))) {
+        strcmp(move->request.old, forward.new) == 0) {
         return true;
     }
-    json_object_update(move->request, forward);
+    move->request = forward;
     return false;
 }
 
@@ -219,7 +212,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
            "The guest is handed over, and is unprotected during two full "
            "resyncs.\n",
            change->name, change->vm, new);
-    if ((change->done = kmr_ctl_json_is(move->request, "old", new))) {
+    if ((change->done = strcmp(move->request.old, new) == 0)) {
         return run_step(move, move->hosts, "query", NULL);
     }
     TRY(check_vm(&op->vm));
@@ -235,7 +228,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
 
 static kmr_err define_old_path(struct kmr_ctl_move_disk *move)
 {
-    const char *old = kmr_ctl_json_str(move->request, "old");
+    const char *old = move->request.old;
 
     if (kmr_xml_prop_is(move->source, "file", old)) {
         return 0;
@@ -255,11 +248,10 @@ static kmr_err swap_images(struct kmr_ctl_move_disk *move, json_t *idle,
     json_t *image;
     int err;
 
-    json_object_set_new(move->request, "standby",
-                        json_string(move->change.op->vm.standby));
+    move->request.standby = kmr_ctl_text("%s", move->change.op->vm.standby);
     if (!(err = kmr_ctl_device_change_suspend(&move->change)) &&
-        !(err =
-              run_step(move, idle, move->back ? "revert" : "replace", NULL))) {
+        !(err = run_step(move, kmr_info_read_keys(kmr_ctl_task_pool(), idle),
+                         move->back ? "revert" : "replace", NULL))) {
         json_object_foreach(idle, node, image) {
             printf("  %s no longer uses %s\n", node, json_string_value(image));
         }
@@ -323,8 +315,7 @@ static kmr_err clean(struct kmr_ctl_move_disk *move)
     json_t *link;
     int err;
 
-    json_object_set_new(move->request, "protected",
-                        json_boolean(move->change.op->vm.is_protected));
+    move->request.protected = move->change.op->vm.is_protected;
     err = run_step(move, move->hosts, "clean", links);
     json_object_foreach(links, node, link) {
         printf("Keep the link %s on %s until the VM has left that node.\n",
@@ -351,8 +342,7 @@ kmr_err kmr_ctl_move_disk_undo(struct kmr_ctl_operation *op)
         printf("Warning: %s\n", obstacle);
     }
     op->await_protection = false;
-    printf("Disk %s is back in %s.\n", move->change.name,
-           kmr_ctl_json_str(move->request, "old"));
+    printf("Disk %s is back in %s.\n", move->change.name, move->request.old);
     return clean(move);
 }
 
@@ -395,8 +385,6 @@ void kmr_ctl_move_disk_clear(void *state)
 {
     struct kmr_ctl_move_disk *move = state;
 
-    json_decref(move->hosts);
-    json_decref(move->request);
     json_decref(move->change.provision.sizes);
     kmr_ctl_device_change_clear(&move->change);
 }

@@ -5,13 +5,15 @@
 /* The undo of `kemarictl move-disk`, which `cancel` shares. */
 
 #include "kemarictl/operate/device_change.h"
+#include "kemarictl/operate/move_disk_node.h"
 #include "kemarictl/util/error.h"
 
 /* This is the operation's state. */
 struct kmr_ctl_move_disk {
     struct kmr_ctl_device_change change; /* This comes first, as the state. */
     xmlNode *source;                     /* of the defined disk */
-    json_t *hosts, *request;
+    const char **hosts;
+    struct move_disk_request request;
     bool back; /* The disk returns to its old path. */
 };
 

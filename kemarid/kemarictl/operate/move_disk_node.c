@@ -14,10 +14,7 @@
 #include <unistd.h>
 
 #include "common/safepath.h"
-#include "hypervisor/xmltree.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
@@ -31,12 +28,12 @@
 #define INSPECT_TIMEOUT_MS 15000
 
 struct task {
-    const json_t *request;
-    const char *old, *new;              /* paths */
-    int directory;                      /* of the new path */
-    char *name, *empty, *back, *undone; /* entries of that directory */
-    struct kmr_ctl_vm vm;
-    char *out;
+    const struct move_disk_request *request;
+    const char *old, *new;                    /* paths */
+    int directory;                            /* of the new path */
+    const char *name, *empty, *back, *undone; /* entries of that directory */
+    struct kmr_ctl_vm *vm;
+    const char *out;
 };
 
 static bool has_entry(const struct task *task, const char *name)
@@ -44,20 +41,18 @@ static bool has_entry(const struct task *task, const char *name)
     return faccessat(task->directory, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0;
 }
 
-/* Returns the target of a link to g_free(), or NULL. */
-static char *read_link(const struct task *task, const char *name)
+/* Returns the target of a link as a scratch value, or NULL. */
+static const char *read_link(const struct task *task, const char *name)
 {
     char target[PATH_MAX];
     ssize_t length = readlinkat(task->directory, name, target, sizeof(target));
 
-    return length < 0 ? NULL : g_strndup(target, (size_t)length);
+    return length < 0 ? NULL : kmr_ctl_text("%.*s", (int)length, target);
 }
 
 static bool links_to_old(const struct task *task, const char *name)
 {
-    g_autofree char *target = read_link(task, name);
-
-    return g_strcmp0(target, task->old) == 0;
+    return g_strcmp0(read_link(task, name), task->old) == 0;
 }
 
 static kmr_err refuse_used(const struct task *task)
@@ -91,18 +86,16 @@ static struct kmr_ctl_replica own_replica(const struct kmr_ctl_vm *vm)
 static kmr_err await_stale(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = CLOSE_TIMEOUT_MS };
-    int err = 0;
 
-    while (kmr_ctl_wait_next(&wait) && !(err = kmr_ctl_vm_refresh(vm))) {
+    while (kmr_ctl_wait_next(&wait)) {
+        TRY(kmr_ctl_vm_refresh(vm));
+
         struct kmr_ctl_replica own = own_replica(vm);
 
         if (vm->suspended_s && !vm->runs_here &&
             !(own.open || own.current || own.kept)) {
             return 0;
         }
-    }
-    if (err) {
-        return err;
     }
     return kmr_ctl_fail(-EBUSY,
                         "its replica is in use or kept; see: "
@@ -123,13 +116,13 @@ static bool needs_link(struct task *task)
 {
     struct kmr_ctl_domain *live = NULL;
 
-    if (QUIETLY(inspect(&task->vm)) != 0) {
+    if (QUIETLY(inspect(task->vm)) != 0) {
         return true;
     }
-    if (!own_replica(&task->vm).open) {
+    if (!own_replica(task->vm).open) {
         return false;
     }
-    if (QUIETLY(kmr_ctl_local_domain_read(task->vm.name, KMR_CTL_VIEW_FULL,
+    if (QUIETLY(kmr_ctl_local_domain_read(task->vm->name, KMR_CTL_VIEW_FULL,
                                           &live)) != 0) {
         return true;
     }
@@ -187,7 +180,7 @@ static kmr_err query(struct task *task)
             -EALREADY,
             "the move is being undone; to finish that, "
             "run `kemarictl cancel %s`, or else move the disk to %s",
-            task->vm.name, task->out);
+            task->vm->name, task->out);
     }
     /* Such a link may be the administrator's own. */
     return kmr_ctl_fail(
@@ -199,20 +192,21 @@ static kmr_err query(struct task *task)
 
 static kmr_err replace(struct task *task)
 {
-    int directory = task->directory, err = await_stale(&task->vm);
+    int directory = task->directory;
     struct stat image;
 
-    if (err) {
-        return err;
-    }
+    TRY(await_stale(task->vm));
     /* kemarid forgets the old image's stamp, so the way back gets its mtime. */
     if (fstatat(directory, task->back, &image, 0) == 0) {
         utimensat(directory, task->back,
                   (struct timespec[]){ image.st_atim, image.st_mtim },
                   AT_SYMLINK_NOFOLLOW);
     }
-    err = commit(task, renameat(directory, task->empty, directory, task->name));
-    QUIETLY(inspect(&task->vm));
+
+    int err =
+        commit(task, renameat(directory, task->empty, directory, task->name));
+
+    QUIETLY(inspect(task->vm));
     return err;
 }
 
@@ -226,7 +220,8 @@ static kmr_err finish(struct task *task)
 
 static kmr_err get_origin(struct task *task)
 {
-    if (!(task->out = read_link(task, task->back))) {
+    task->out = read_link(task, task->back);
+    if (!task->out) {
         return kmr_ctl_fail(-ENOENT, "there is no link %s%s", task->new,
                             BACK_SUFFIX);
     }
@@ -237,7 +232,7 @@ static kmr_err get_origin(struct task *task)
 
 static kmr_err get_moved(struct task *task)
 {
-    task->out = links_to_old(task, task->name) ? NULL : g_strdup(task->new);
+    task->out = links_to_old(task, task->name) ? NULL : task->new;
     return 0;
 }
 
@@ -254,15 +249,12 @@ static bool old_is_unchanged(const struct task *task)
 
 static kmr_err revert(struct task *task)
 {
-    struct kmr_ctl_vm *vm = &task->vm;
-    int directory = task->directory, err = await_stale(vm);
-    struct kmr_ctl_replica own;
+    struct kmr_ctl_vm *vm = task->vm;
+    int directory = task->directory;
 
-    if (err) {
-        return err;
-    }
+    TRY(await_stale(vm));
     /* Until the next standby is in sync, this is the second newest data. */
-    if (kmr_ctl_json_is(task->request, "standby", vm->node)) {
+    if (strcmp(task->request->standby, vm->node) == 0) {
         unlinkat(directory, task->undone, 0);
         if (linkat(directory, task->name, directory, task->undone, 0) != 0 &&
             errno != ENOENT && errno != ENOSPC) {
@@ -275,23 +267,26 @@ static kmr_err revert(struct task *task)
                linkat(directory, task->back, directory, task->empty, 0) ||
                    renameat(directory, task->empty, directory, task->name)));
     TRY(inspect(vm));
+
     /* The move has found that image stale. One that has changed is kept. */
-    own = own_replica(vm);
-    return own.intact || own.empty || !old_is_unchanged(task)
-               ? 0
-               : kmr_ctl_client_call(KMR_ARGV("discard", vm->name,
-                                              "--accept-data-loss"),
-                                     INSPECT_TIMEOUT_MS, NULL);
+    struct kmr_ctl_replica own = own_replica(vm);
+
+    if (own.intact || own.empty || !old_is_unchanged(task)) {
+        return 0;
+    }
+    return kmr_ctl_client_call(KMR_ARGV("discard", vm->name,
+                                        "--accept-data-loss"),
+                               INSPECT_TIMEOUT_MS, NULL);
 }
 
 static kmr_err clean(struct task *task)
 {
     if (has_used_link(task)) {
-        task->out = g_strdup(task->new);
+        task->out = task->new;
     } else if (links_to_old(task, task->name)) {
         unlinkat(task->directory, task->name, 0);
     }
-    if (kmr_ctl_json_bool(task->request, "protected")) {
+    if (task->request->protected) {
         unlinkat(task->directory, task->undone, 0);
     }
     unlinkat(task->directory, task->empty, 0);
@@ -302,7 +297,7 @@ static kmr_err run_step(struct task *task)
 {
     static const struct {
         const char *name;
-        int (*run)(struct task *task);
+        kmr_err (*run)(struct task *task);
     } steps[] = {
         { "check", check },       { "unlink", remove_link },
         { "link", create_link },  { "query", query },
@@ -312,42 +307,46 @@ static kmr_err run_step(struct task *task)
     };
 
     for (size_t i = 0; i < G_N_ELEMENTS(steps); i++) {
-        if (kmr_ctl_json_is(task->request, "step", steps[i].name)) {
+        if (strcmp(task->request->step, steps[i].name) == 0) {
             return steps[i].run(task);
         }
     }
     return kmr_ctl_fail(-ENOTSUP, "its kemarictl is too old for this move");
 }
 
-kmr_err kmr_ctl_move_disk_node(const json_t *request, char **ret_out)
+static bool gives_up_an_image(const json_t *request)
 {
-    const char *new = kmr_ctl_json_str(request, "new");
-    g_autofree char *parent = g_path_get_dirname(new);
-    g_autofree char *name = g_path_get_basename(new);
-    g_autofree char *empty = g_strconcat(name, KMR_CTL_MOVE_DISK_EMPTY, NULL);
-    g_autofree char *back = g_strconcat(name, BACK_SUFFIX, NULL);
-    g_autofree char *undone = g_strconcat(name, UNDONE_SUFFIX, NULL);
+    return g_strv_contains(KMR_ARGV("replace", "revert", "clean"),
+                           move_disk_request_read(NULL, request).step);
+}
+
+KMR_CTL_TASK_DEFINE(move_disk, .name = "move-disk", .destroys = true,
+                    .is_harmful = gives_up_an_image);
+
+static kmr_err move_disk_run(const struct move_disk_request *request,
+                             struct move_disk_reply *reply)
+{
+    g_autofree char *parent = g_path_get_dirname(request->new);
+    g_autofree char *name = g_path_get_basename(request->new);
     KMR_CTL_FD_AUTO int directory =
         kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = request->vm };
     struct task task = {
         .request = request,
-        .old = kmr_ctl_json_str(request, "old"),
-        .new = new,
+        .old = request->old,
+        .new = request->new,
         .directory = directory,
         .name = name,
-        .empty = empty,
-        .back = back,
-        .undone = undone,
-        .vm.name = kmr_ctl_json_str(request, "vm"),
+        .empty = kmr_ctl_text("%s" KMR_CTL_MOVE_DISK_EMPTY, name),
+        .back = kmr_ctl_text("%s" BACK_SUFFIX, name),
+        .undone = kmr_ctl_text("%s" UNDONE_SUFFIX, name),
+        .vm = &vm,
     };
-    int err = directory < 0
-                  ? kmr_ctl_error_file("open the directory", parent, directory)
-                  : run_step(&task);
 
-    if (!err) {
-        *ret_out = g_steal_pointer(&task.out);
+    if (directory < 0) {
+        return kmr_ctl_error_file("open the directory", parent, directory);
     }
-    g_free(task.out);
-    kmr_ctl_vm_clear(&task.vm);
-    return err;
+    TRY(run_step(&task));
+    reply->out = task.out;
+    return 0;
 }

@@ -2,16 +2,14 @@
 #ifndef KMR_KEMARICTL_OPERATE_MOVE_DISK_NODE_H
 #define KMR_KEMARICTL_OPERATE_MOVE_DISK_NODE_H
 
-#include <jansson.h>
-
-#include "kemarictl/util/error.h"
+#include "kemarictl/vm/task.h"
 
 /* This follows the new path, in the name of the image that awaits that path. */
 #define KMR_CTL_MOVE_DISK_EMPTY ".kemari-move"
 
 /*
- * Runs one host's "step" of `kemarictl move-disk`, for the "vm" whose image
- * moves from "old" to "new". Follows error.h, and may get a text to g_free().
+ * This task is one host's `step` of `kemarictl move-disk`, for the `vm` whose
+ * image moves from `old` to `new`. Some steps get a path in `out`.
  *
  *   check    The new path is unused, or has the link of an interrupted run.
  *   unlink   Likewise, and deletes that link unless a QEMU needs it.
@@ -25,10 +23,19 @@
  *   origin   Gets the old path, and fails if the host cannot return to it.
  *   moved    Gets the new path, unless that is a link.
  *   revert   Replaces the new image with the link. The host that has the
- *            "standby" keeps the image under another name.
+ *            `standby` keeps the image under another name.
  *   clean    Deletes the move's files, but that image only if the VM is
- *            "protected". Gets the new path if a QEMU still needs its link.
+ *            `protected`. Gets the new path if a QEMU still needs its link.
  */
-kmr_err kmr_ctl_move_disk_node(const json_t *request, char **ret_out);
+#define KMR_CTL_MOVE_DISK_REQUEST(X, OPTIONAL) \
+    X(step, TEXT)                              \
+    X(vm, TEXT)                                \
+    X(old, TEXT)                               \
+    X(new, TEXT)                               \
+    X(standby, TEXT)                           \
+    X(protected, BOOL)
+#define KMR_CTL_MOVE_DISK_REPLY(X, OPTIONAL) X(out, TEXT)
+KMR_CTL_TASK_DECLARE(move_disk, KMR_CTL_MOVE_DISK_REQUEST,
+                     KMR_CTL_MOVE_DISK_REPLY);
 
 #endif

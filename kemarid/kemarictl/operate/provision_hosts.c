@@ -5,6 +5,7 @@
 
 #include "kemarictl/define/provision.h"
 #include "kemarictl/run/operation.h"
+#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pair_status.h"
 
 /* Only a node with the newest data is sure to have the present sizes. */
@@ -40,6 +41,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
 
     *provision = (struct kmr_ctl_provision){
         .xml = vm->definition->xml,
+        .hosts = kmr_ctl_nodes_hosts(vm->cluster.config, vm->name),
         .source = vm->primary,
         .replicated = vm->definition->storage == KMR_CTL_STORAGE_REPLICATED,
         .disk = "",

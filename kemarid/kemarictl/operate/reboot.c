@@ -13,9 +13,9 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
-#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/on_poweroff.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/remote.h"
 #include "kemarictl/vm/uptime.h"
 
 struct reboot {
@@ -71,13 +71,13 @@ static kmr_err ask_guest(struct reboot *reboot, const struct kmr_ctl_vm *vm)
     if (!reboot->domain) {
         g_autofree char *number = NULL;
 
-        TRY(kmr_ctl_nodes_virsh(vm->primary, KMR_ARGV("domid", vm->name), NULL,
-                                &number));
+        TRY(kmr_ctl_remote_virsh(vm->primary, KMR_ARGV("domid", vm->name), NULL,
+                                 &number));
         reboot->domain = g_strconcat("--domain=", g_strstrip(number), NULL);
     }
-    return kmr_ctl_nodes_virsh(vm->primary,
-                               KMR_ARGV("shutdown", reboot->domain, mode), NULL,
-                               NULL);
+    return kmr_ctl_remote_virsh(vm->primary,
+                                KMR_ARGV("shutdown", reboot->domain, mode),
+                                NULL, NULL);
 }
 
 /* Follows the guest to another QEMU. Returns -ESRCH if it has ended instead. */

@@ -18,6 +18,7 @@
 #include <stdio.h>
 
 #include "core/release.h"
+#include "kemarictl/operate/upgrade_node.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
@@ -28,11 +29,10 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
-
 /* The emulator to which the guest moves. */
 struct target {
-    json_t *nodes;       /* the results of the online nodes' probes */
-    const char *version; /* such as "10.2.1"; it belongs to `nodes` */
+    struct probe_emulator_answer **nodes; /* those that are online */
+    const char *version;                  /* such as "10.2.1" */
     uint16_t release;
 };
 
@@ -41,18 +41,14 @@ struct target {
 /* Completes `target`, if all nodes agree. `wanted` is a release, or "". */
 static kmr_err find_target(struct target *target, const char *wanted)
 {
-    json_auto_t *request = json_pack("{s:s}", "release", wanted);
-    int err = kmr_ctl_nodes_run("probe-emulator", request, &target->nodes);
-    const char *node, *first = NULL;
-    json_t *result;
+    struct probe_emulator_request request = { .release = wanted };
+    const char *first = NULL;
 
-    json_object_foreach(target->nodes, node, result) {
-        const char *version = kmr_ctl_json_str(result, "version");
+    TRY(KMR_CTL_CALL_ALL(probe_emulator, kmr_ctl_online_nodes, &request,
+                         &target->nodes));
+    KMR_INFO_EACH(answer, target->nodes) {
+        const char *node = answer->node, *version = answer->reply.version;
 
-        if (*kmr_ctl_json_str(result, "error")) {
-            return kmr_ctl_fail(-EIO, "%s: %s", node,
-                                kmr_ctl_json_str(result, "error"));
-        }
         if (*version && !first) {
             first = node;
             target->version = version;
@@ -65,18 +61,18 @@ static kmr_err find_target(struct target *target, const char *wanted)
                 first, target->version, node, version);
         }
     }
-    if (!err && !first) {
+    if (!first) {
         return kmr_ctl_fail(
             -ENOENT,
             "no node has an emulator; install one, or set 'emulator' in "
             "kemari.conf");
     }
-    if (!err && *wanted && kmr_release_parse(wanted, NULL) != target->release) {
+    if (*wanted && kmr_release_parse(wanted, NULL) != target->release) {
         return kmr_ctl_fail(
             -EINVAL, "%s can start only QEMU %s; see 'emulator' in kemari.conf",
             first, target->version);
     }
-    return err;
+    return 0;
 }
 
 static bool runs_target(const struct kmr_ctl_operation *op,
@@ -96,11 +92,8 @@ static uint16_t release_of(const struct kmr_ctl_vm *vm)
 
 /* A guest cannot leave a new release again, so each host has to have it. */
 static kmr_err check_release(const struct kmr_ctl_vm *vm,
-                             const struct target *target, json_t *hosts)
+                             const struct target *target)
 {
-    const char *node;
-    json_t *value;
-
     if (release_of(vm) == target->release) {
         return 0;
     }
@@ -110,59 +103,18 @@ static kmr_err check_release(const struct kmr_ctl_vm *vm,
             "it runs on QEMU %s, and cannot go back to %s without a restart",
             vm->pair->primary.qemu, target->version);
     }
-    json_object_foreach(hosts, node, value) {
-        const json_t *result = json_object_get(target->nodes, node);
+    KMR_INFO_EACH(node, kmr_ctl_nodes_hosts(vm->cluster.config, vm->name)) {
+        const struct probe_emulator_answer *answer =
+            KMR_INFO_FIND(target->nodes, node, node);
 
-        if (!*kmr_ctl_json_str(result, "version")) {
+        if (!answer || !*answer->reply.version) {
             return kmr_ctl_fail(-EHOSTDOWN,
                                 "%s %s, and each host needs QEMU %s", node,
-                                result ? "has no emulator" : "is offline",
+                                answer ? "has no emulator" : "is offline",
                                 target->version);
         }
     }
     return 0;
-}
-
-/*
- * Nor can it return to the engine of Kemari 0.2, which has no shadows, but may
- * have the same release. An offline host counts until the guest has left that.
- */
-static kmr_err check_engine(const struct kmr_ctl_vm *vm,
-                            const struct target *target, json_t *hosts)
-{
-    g_autoptr(GString) old = g_string_new(NULL);
-    bool has_left = vm->pair->shadows_mib != 0, is_offered = false;
-    const char *node;
-    json_t *value;
-
-    json_object_foreach(hosts, node, value) {
-        const json_t *result = json_object_get(target->nodes, node);
-
-        if (kmr_ctl_json_bool(result, "shadows")) {
-            is_offered = true;
-        } else if (result ? *kmr_ctl_json_str(result, "version") : !has_left) {
-            g_string_append_printf(old, "%s%s%s", old->len ? ", " : "", node,
-                                   result ? "" : " (offline)");
-        }
-    }
-    if (old->len == 0 || (!has_left && !is_offered)) {
-        return 0;
-    }
-    return kmr_ctl_fail(
-        -EINVAL,
-        "a guest cannot return to the emulator of Kemari 0.2; first install "
-        "kemari and kemari-qemu-" KMR_RELEASE_FORMAT " of Kemari 0.3 on %s",
-        KMR_RELEASE_ARGS(target->release), old->str);
-}
-
-static kmr_err check_hosts(const struct kmr_ctl_vm *vm,
-                           const struct target *target)
-{
-    json_auto_t *hosts = NULL;
-
-    TRY(kmr_ctl_nodes_hosts(vm->name, &hosts));
-    TRY(check_release(vm, target, hosts));
-    return check_engine(vm, target, hosts);
 }
 
 /* Refuses to move a guest onto other data, or away from its network. */
@@ -185,7 +137,6 @@ static kmr_err check_handover(const struct kmr_ctl_vm *vm)
 static kmr_err check_pair(const struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
     if (vm->suspended_s || kmr_ctl_pair_status_is(vm->pair, "unprotected") ||
         kmr_ctl_pair_status_is(vm->pair, "failed")) {
@@ -194,13 +145,11 @@ static kmr_err check_pair(const struct kmr_ctl_operation *op)
     }
     if ((!runs_target(op, KMR_CTL_STANDBY) ||
          !runs_target(op, KMR_CTL_PRIMARY)) &&
-        !kmr_ctl_pair_status_network_is_pending(vm->pair) &&
-        (err = check_handover(vm))) {
-        return err;
+        !kmr_ctl_pair_status_network_is_pending(vm->pair)) {
+        TRY(check_handover(vm));
     }
-    if (!runs_target(op, KMR_CTL_PRIMARY) &&
-        (err = kmr_ctl_consequences_check_handover(vm->name))) {
-        return err;
+    if (!runs_target(op, KMR_CTL_PRIMARY)) {
+        TRY(kmr_ctl_consequences_check_handover(vm->name));
     }
     /* The node of each QEMU that is replaced has to admit a new standby. */
     if (!runs_target(op, KMR_CTL_STANDBY)) {
@@ -209,7 +158,7 @@ static kmr_err check_pair(const struct kmr_ctl_operation *op)
     if (!runs_target(op, KMR_CTL_PRIMARY)) {
         TRY(kmr_ctl_protection_check_memory(vm, vm->primary));
     }
-    return check_hosts(vm, op->state);
+    return check_release(vm, op->state);
 }
 
 static kmr_err parse(struct kmr_ctl_operation *op)
@@ -225,10 +174,8 @@ static kmr_err parse(struct kmr_ctl_operation *op)
     return 0;
 }
 
-static bool is_running(const struct kmr_ctl_args *args,
-                       const struct kmr_ctl_vm *vm)
+static bool is_running(const struct kmr_ctl_args *, const struct kmr_ctl_vm *vm)
 {
-    (void)args;
     return vm->pair->present && !kmr_ctl_pair_status_is(vm->pair, "stopped") &&
            !kmr_ctl_pair_status_is_deleted(vm->pair);
 }
@@ -238,30 +185,33 @@ static kmr_err check(struct kmr_ctl_operation *op)
     const char *release = kmr_ctl_command_value(op->args, "--release");
     struct target *target = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
     puts("Checking the emulator on each node");
     /* The probes make each kemarid reread what is installed. */
-    if ((err = find_target(target, release ? release : "")) ||
-        (err = kmr_ctl_vm_refresh(vm))) {
+    if (find_target(target, release ? release : "") != 0 ||
+        kmr_ctl_vm_refresh(vm) != 0) {
         op->halt = true;
-    } else if (!is_running(op->args, vm)) {
+        return -EIO;
+    }
+    if (!is_running(op->args, vm)) {
         printf("%s is stopped, and needs no upgrade\n", vm->name);
-    } else if (vm->resource.clone[0]) {
+        return 0;
+    }
+    if (vm->resource.clone[0]) {
         printf("Plan: %s and its standby run QEMU %s.\n", vm->name,
                target->version);
-        err = kmr_ctl_error_prefix(check_pair(op),
-                                   "%s is not upgraded: ", vm->name);
-    } else if (runs_target(op, KMR_CTL_PRIMARY)) {
-        printf("%s is up to date: QEMU %s\n", vm->name, target->version);
-    } else {
-        err = kmr_ctl_fail(
-            -ENOTSUP,
-            "%s is not promotable; to upgrade it, run: pcs resource %s %s",
-            vm->name, release_of(vm) == target->release ? "move" : "restart",
-            vm->resource.id);
+        return kmr_ctl_error_prefix(check_pair(op),
+                                    "%s is not upgraded: ", vm->name);
     }
-    return err;
+    if (runs_target(op, KMR_CTL_PRIMARY)) {
+        printf("%s is up to date: QEMU %s\n", vm->name, target->version);
+        return 0;
+    }
+    return kmr_ctl_fail(
+        -ENOTSUP,
+        "%s is not promotable; to upgrade it, run: pcs resource %s %s",
+        vm->name, release_of(vm) == target->release ? "move" : "restart",
+        vm->resource.id);
 }
 
 /* ---- Steps ---- */
@@ -292,18 +242,19 @@ static kmr_err replace(struct kmr_ctl_operation *op, enum kmr_ctl_role role)
 {
     const struct target *target = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
-    json_auto_t *request =
-        json_pack("{s:s, s:s}", "vm", vm->name, "release", target->version);
-    json_auto_t *results = NULL;
-    /* The last synchronization may have found a mismatch. */
-    int err = 0;
+    struct select_emulator_request request = { .vm = vm->name,
+                                               .release = target->version };
 
+    /* The last synchronization may have found a mismatch. */
     TRY(check_handover(vm));
     /* After an error here, the next QEMU simply has the old emulator. */
-    QUIETLY(kmr_ctl_nodes_run("select-emulator", request, &results));
+    QUIETLY(KMR_CTL_CALL_EACH(select_emulator, kmr_ctl_online_nodes, &request,
+                              NULL));
     printf("Replacing the %s of %s by QEMU %s\n",
            kmr_ctl_pair_status_role_text(role), vm->name, target->version);
-    err = kmr_ctl_move_replace(vm, role, "");
+
+    int err = kmr_ctl_move_replace(vm, role, "");
+
     op->halt = err && (!vm->is_protected || err == -ENETDOWN);
     return err;
 }
@@ -329,44 +280,44 @@ static kmr_err replace_standby(struct kmr_ctl_operation *op)
 
 static kmr_err replace_primary(struct kmr_ctl_operation *op)
 {
-    int err = replace(op, KMR_CTL_PRIMARY);
-
-    if (!err && (!runs_target(op, KMR_CTL_PRIMARY) ||
-                 !runs_target(op, KMR_CTL_STANDBY))) {
+    TRY(replace(op, KMR_CTL_PRIMARY));
+    if (!runs_target(op, KMR_CTL_PRIMARY) ||
+        !runs_target(op, KMR_CTL_STANDBY)) {
         return kmr_ctl_fail(
             -EAGAIN,
             "it is protected, but still uses an old emulator; run the upgrade "
             "again");
     }
-    return err;
+    return 0;
+}
+
+static kmr_err replace_all(struct kmr_ctl_operation *op)
+{
+    TRY(kmr_ctl_protection_wait_replaced(&op->vm, 0));
+    /* The pair is checked again, because its standby may be a new one. */
+    TRY(check_pair(op));
+    if (*op->vm.pair->spare.node && !runs_target(op, KMR_CTL_SPARE)) {
+        TRY(replace(op, KMR_CTL_SPARE));
+    }
+    if (!runs_target(op, KMR_CTL_STANDBY)) {
+        TRY(replace_standby(op));
+    }
+    return runs_target(op, KMR_CTL_PRIMARY) ? 0 : replace_primary(op);
 }
 
 static kmr_err upgrade(struct kmr_ctl_operation *op)
 {
     const struct target *target = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
     if (!is_running(op->args, vm) || !vm->resource.clone[0]) {
         return 0;
     }
-    /* The pair is checked again, because its standby may be a new one. */
-    if ((err = kmr_ctl_protection_wait_replaced(vm, 0)) ||
-        (err = check_pair(op)) ||
-        (*vm->pair->spare.node && !runs_target(op, KMR_CTL_SPARE) &&
-         (err = replace(op, KMR_CTL_SPARE))) ||
-        (!runs_target(op, KMR_CTL_STANDBY) && (err = replace_standby(op))) ||
-        (!runs_target(op, KMR_CTL_PRIMARY) && (err = replace_primary(op)))) {
-        return kmr_ctl_error_prefix(err, "%s is not upgraded: ", vm->name);
-    }
+    TRY(kmr_ctl_error_prefix(replace_all(op),
+                             "%s is not upgraded: ", vm->name));
     printf("%s is up to date and protected: QEMU %s on %s and %s\n", vm->name,
            target->version, vm->primary, vm->standby);
     return 0;
-}
-
-static void clear(void *state)
-{
-    json_decref(((struct target *)state)->nodes);
 }
 
 static const struct kmr_ctl_option options[] = {
@@ -388,5 +339,4 @@ KMR_CTL_COMMAND(upgrade) = {
     .parse = parse,
     .check = check,
     .run = upgrade,
-    .clear = clear,
 };

@@ -2,11 +2,9 @@
 /* Probes and selects a node's emulator for `kemarictl upgrade`. */
 #include "kemarictl/operate/upgrade_node.h"
 
+#include <errno.h>
 #include <fcntl.h>
-#include <string.h>
 #include <sys/stat.h>
-
-#include <glib.h>
 
 #include "common/file.h"
 #include "common/qemu_package.h"
@@ -14,18 +12,18 @@
 #include "kemarictl/check/emulator.h"
 #include "kemarictl/disk/digest.h"
 #include "kemarictl/util/command.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/nodes.h"
 
 #define LIBVIRT_TIMEOUT_MS 45000u
 
+KMR_CTL_TASK_DEFINE(probe_emulator, .name = "probe-emulator");
+KMR_CTL_TASK_DEFINE(select_emulator, .name = "select-emulator");
+
 struct probe {
-    char *version, *error;
-    bool has_shadows;
+    struct probe_emulator_reply *reply;
+    const char *error;
 };
 
 static void on_probed(enum kmr_emulator_kind kind, const char *detail,
@@ -33,13 +31,14 @@ static void on_probed(enum kmr_emulator_kind kind, const char *detail,
 {
     struct probe *probe = user;
 
-    probe->has_shadows = caps && kmr_emulator_has_shadows(caps);
     if (kind == KMR_EMULATOR_PATCHED) {
-        probe->version = g_strdup(strpbrk(detail, "0123456789"));
+        probe->reply->version =
+            kmr_ctl_keep(g_strdup(strpbrk(detail, "0123456789")), g_free);
+        probe->reply->shadows = kmr_emulator_has_shadows(caps);
     } else if (kind == KMR_EMULATOR_UNPATCHED) {
-        probe->error = g_strdup("it lacks Kemari's patches");
+        probe->error = "it lacks Kemari's patches";
     } else {
-        probe->error = g_strdup(detail);
+        probe->error = kmr_ctl_text("%s", detail);
     }
 }
 
@@ -47,30 +46,18 @@ static void on_probed(enum kmr_emulator_kind kind, const char *detail,
  * Runs the emulator, and has libvirt do so too, which AppArmor may forbid.
  * libvirt caches its probe, which would otherwise delay the first standby.
  */
-static json_t *probe_emulator(const char *path)
+static kmr_err run_emulator(const char *path,
+                            struct probe_emulator_reply *reply)
 {
-    struct probe probe = { 0 };
-    json_t *result;
+    struct probe probe = { .reply = reply };
 
     kmr_emulator_probe(path, on_probed, &probe);
-    if (!probe.error) {
-        CATCH(&probe.error,
-              kmr_ctl_program_virsh(KMR_ARGV("domcapabilities", "--emulatorbin",
-                                             path, "--virttype", "qemu"),
-                                    NULL, LIBVIRT_TIMEOUT_MS, NULL));
-    }
     if (probe.error) {
-        g_autofree char *error = g_utf8_make_valid(probe.error, -1);
-
-        result = json_pack("{s:o}", "error",
-                           json_sprintf("cannot use %s: %s", path, error));
-    } else {
-        result = json_pack("{s:s, s:b}", "version", probe.version, "shadows",
-                           probe.has_shadows);
+        return kmr_ctl_fail(-EIO, "%s", probe.error);
     }
-    g_free(probe.version);
-    g_free(probe.error);
-    return result;
+    return kmr_ctl_program_virsh(KMR_ARGV("domcapabilities", "--emulatorbin",
+                                          path, "--virttype", "qemu"),
+                                 NULL, LIBVIRT_TIMEOUT_MS, NULL);
 }
 
 /* Returns the path of `wanted`, or for 0 of the newest release, or NULL. */
@@ -92,24 +79,25 @@ static const char *find_path(json_t *paths, uint16_t wanted)
     return found;
 }
 
-static json_t *probe_release(const char *release)
+static kmr_err probe_release(const char *release,
+                             struct probe_emulator_reply *reply)
 {
-    json_auto_t *paths =
-        kmr_ctl_client_query("emulators", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    json_auto_t *paths = NULL;
+
+    TRY(kmr_ctl_client_call(KMR_ARGV("emulators"), KMR_CTL_CLIENT_WAIT_MS,
+                            &paths));
+    if (json_object_size(paths) == 0) {
+        return 0;
+    }
+
     const char *path = find_path(paths, kmr_release_parse(release, NULL));
 
-    if (!paths) {
-        return json_pack("{s:s}", "error", "kemarid does not answer");
-    }
-    if (json_object_size(paths) == 0) {
-        return json_object();
-    }
     if (!path) {
-        return json_pack("{s:o}", "error",
-                         json_sprintf("kemari-qemu-%s is not installed",
-                                      release));
+        return kmr_ctl_fail(-ENOENT, "kemari-qemu-%s is not installed",
+                            release);
     }
-    return probe_emulator(path);
+    return kmr_ctl_error_prefix(run_emulator(path, reply),
+                                "cannot use %s: ", path);
 }
 
 /* Returns the digest of a file to g_free(), or NULL. */
@@ -132,45 +120,64 @@ static bool runs_build(const char *wanted)
 
     for (char **pid = pids; *pid; pid++) {
         g_autofree char *exe = g_strdup_printf("/proc/%s/exe", *pid);
-        g_autofree char *path = g_file_read_link(exe, NULL), *digest = NULL;
+        g_autofree char *path = g_file_read_link(exe, NULL);
         struct stat file;
 
-        if (kmr_qemu_package_release(path) != 0 && stat(exe, &file) == 0 &&
-            g_hash_table_add(inodes, GSIZE_TO_POINTER(file.st_ino)) &&
-            (digest = digest_of(exe)) && strcmp(digest, wanted) == 0) {
+        if (kmr_qemu_package_release(path) == 0 || stat(exe, &file) != 0 ||
+            !g_hash_table_add(inodes, GSIZE_TO_POINTER(file.st_ino))) {
+            continue;
+        }
+
+        g_autofree char *digest = digest_of(exe);
+
+        if (g_strcmp0(digest, wanted) == 0) {
             return true;
         }
     }
     return false;
 }
 
-json_t *kmr_ctl_upgrade_node_probe(const char *node, const json_t *request)
+static kmr_err probe_emulator_run(const struct probe_emulator_request *request,
+                                  struct probe_emulator_reply *reply)
 {
-    const char *digest = kmr_ctl_json_str(request, "digest");
+    if (*request->digest) {
+        reply->running = runs_build(request->digest);
+        return 0;
+    }
+    return probe_release(request->release, reply);
+}
 
-    (void)node;
-    return *digest ? json_pack("{s:b}", "running", runs_build(digest))
-                   : probe_release(kmr_ctl_json_str(request, "release"));
+static kmr_err select_emulator_run(
+    const struct select_emulator_request *request,
+    struct select_emulator_reply *)
+{
+    return kmr_ctl_client_call(KMR_ARGV("upgrade", request->vm,
+                                        request->release),
+                               KMR_CTL_CLIENT_WAIT_MS, NULL);
+}
+
+static kmr_err print_users(const char *emulator)
+{
+    g_autofree char *digest = digest_of(emulator);
+    struct probe_emulator_request request = { .digest = digest };
+    struct probe_emulator_answer **answers = NULL;
+
+    if (!digest) {
+        return kmr_ctl_fail(-EIO, "cannot read the emulator");
+    }
+    TRY(KMR_CTL_CALL_ALL(probe_emulator, kmr_ctl_online_nodes, &request,
+                         &answers));
+    KMR_INFO_EACH(answer, answers) {
+        if (answer->reply.running) {
+            puts(answer->node);
+        }
+    }
+    return 0;
 }
 
 static int emulator_users_main(const struct kmr_ctl_args *args)
 {
-    g_autofree char *digest = digest_of(args->operands[0]), *error = NULL;
-    json_auto_t *request = json_pack("{s:s?}", "digest", digest);
-    json_auto_t *results = NULL;
-    const char *node;
-    json_t *result;
-
-    if (!digest) {
-        return kmr_ctl_error_exit_status("cannot read the emulator");
-    }
-    CATCH(&error, kmr_ctl_nodes_run("probe-emulator", request, &results));
-    json_object_foreach(results, node, result) {
-        if (kmr_ctl_json_bool(result, "running")) {
-            puts(node);
-        }
-    }
-    return kmr_ctl_error_exit_status(error);
+    return kmr_ctl_error_report(print_users(args->operands[0]));
 }
 
 KMR_CTL_COMMAND(emulator_users) = {

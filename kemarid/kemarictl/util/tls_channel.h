@@ -35,5 +35,7 @@ kmr_err kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel,
 
 /* Closes a channel. NULL is allowed. */
 void kmr_ctl_tls_channel_free(struct kmr_ctl_tls_channel *channel);
+typedef struct kmr_ctl_tls_channel kmr_ctl_tls_channel;
+G_DEFINE_AUTOPTR_CLEANUP_FUNC(kmr_ctl_tls_channel, kmr_ctl_tls_channel_free)
 
 #endif

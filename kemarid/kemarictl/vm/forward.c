@@ -11,15 +11,12 @@
 #include <sys/wait.h>
 
 #include "kemarictl/util/command.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/unit.h"
 #include "kemarictl/util/wait.h"
-#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/task.h"
 
-#define TASK "forward"
 #define PREFIX "forward-"
 #define STATUS "status"
 #define CHUNK_BYTES 16384
@@ -28,26 +25,33 @@
 #define LINGER_MS 120000u /* The results wait this long for a lost caller. */
 #define RETURN_MS 30000u  /* kemarid may restart in this time. */
 
-/* These name the files, and the members of a request and of its reply. */
-static const char *const streams[] = { "stdout", "stderr" };
+#define FORWARD_REQUEST(X, OPTIONAL)                                     \
+    X(id, TEXT)                                                          \
+    OPTIONAL(args, TEXTS) /* Only the first request has these. */        \
+    X(stdout, INT)        /* the bytes that the caller has got so far */ \
+    X(stderr, INT)
+#define FORWARD_REPLY(X, OPTIONAL)                                            \
+    X(stdout, TEXT) /* what follows, in Base64, since it need not be UTF-8 */ \
+    X(stderr, TEXT)                                                           \
+    OPTIONAL(status, INT)
+KMR_CTL_TASK(forward, FORWARD_REQUEST, FORWARD_REPLY, .name = "forward",
+             .form = KMR_CTL_REPLY_IN_OUT);
 
 /* ---- The node that makes the backup ---- */
 
-static int run(const char *path, const json_t *args)
+static int run(const char *path, const char **args)
 {
     g_autoptr(GStrvBuilder) builder = g_strv_builder_new();
-    KMR_CTL_FD_AUTO int out =
-        QUIETLY(kmr_ctl_root_dir_create(path, streams[0]));
-    KMR_CTL_FD_AUTO int log =
-        QUIETLY(kmr_ctl_root_dir_create(path, streams[1]));
+    KMR_CTL_FD_AUTO int out = QUIETLY(kmr_ctl_root_dir_create(path, "stdout"));
+    KMR_CTL_FD_AUTO int log = QUIETLY(kmr_ctl_root_dir_create(path, "stderr"));
     g_autoptr(GError) error = NULL;
     g_auto(GStrv) argv = NULL;
     GPid pid;
     int status;
 
     g_strv_builder_add_many(builder, "kemarictl", "backup", NULL);
-    for (size_t i = 0; json_is_string(json_array_get(args, i)); i++) {
-        g_strv_builder_add(builder, json_string_value(json_array_get(args, i)));
+    KMR_INFO_EACH(arg, args) {
+        g_strv_builder_add(builder, arg);
     }
     argv = kmr_ctl_unit_leave(builder);
     if (!g_spawn_async_with_fds("/", argv, NULL,
@@ -64,7 +68,7 @@ static int run(const char *path, const json_t *args)
     return WEXITSTATUS(status);
 }
 
-static void supervise(const char *path, const json_t *args)
+static void supervise(const char *path, const char **args)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = LINGER_MS };
     g_autofree char *status = g_strdup_printf("%d", run(path, args));
@@ -77,17 +81,14 @@ static void supervise(const char *path, const json_t *args)
 }
 
 /* kemarid kills the process group of a task that has ended. */
-static kmr_err start(const char *path, const json_t *args)
+static kmr_err start(const char *path, const char **args)
 {
-    KMR_CTL_FD_AUTO int lock = -1;
-    int err = kmr_ctl_root_dir_make(path);
-    pid_t pid;
+    TRY(kmr_ctl_root_dir_make(path));
 
-    if (err) {
-        return err;
-    }
-    lock = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (lock < 0 || flock(lock, LOCK_EX | LOCK_NB) != 0 || (pid = fork()) < 0) {
+    KMR_CTL_FD_AUTO int lock = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    pid_t pid = lock >= 0 && flock(lock, LOCK_EX | LOCK_NB) == 0 ? fork() : -1;
+
+    if (pid < 0) {
         return kmr_ctl_error_file("use", path, -errno);
     }
     if (pid == 0) {
@@ -112,129 +113,118 @@ static bool is_supervised(const char *path)
     return lock >= 0 && flock(lock, LOCK_SH | LOCK_NB) != 0;
 }
 
-/* Adds what follows the request's offset to `reply`. Returns true if any. */
-static bool add_output(json_t *reply, const char *path, const char *stream,
-                       const json_t *request)
+static const char *read_output(const char *path, const char *name, off_t offset)
 {
-    KMR_CTL_FD_AUTO int fd = QUIETLY(kmr_ctl_root_dir_open(path, stream));
+    KMR_CTL_FD_AUTO int fd = QUIETLY(kmr_ctl_root_dir_open(path, name));
     guchar data[CHUNK_BYTES];
-    ssize_t bytes = fd < 0 ? 0
-                           : pread(fd, data, sizeof(data),
-                                   kmr_ctl_json_int(request, stream));
-    /* A path in the output need not be UTF-8. */
-    g_autofree char *text = g_base64_encode(data, (gsize)MAX(bytes, 0));
+    ssize_t bytes = fd < 0 ? 0 : pread(fd, data, sizeof(data), offset);
 
-    json_object_set_new(reply, stream, json_string(text));
-    return bytes > 0;
+    return kmr_ctl_keep(g_base64_encode(data, (gsize)MAX(bytes, 0)), g_free);
 }
 
-kmr_err kmr_ctl_forward_node(const json_t *request, char **ret_out)
+static kmr_err forward_run(const struct forward_request *request,
+                           struct forward_reply *reply)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = QUIET_MS,
                                  .interval_ms = POLL_MS };
-    const char *id = kmr_ctl_json_str(request, "id");
-    g_autofree char *name = g_strconcat(PREFIX, id, NULL);
-    g_autofree char *path = g_build_filename(KMR_CTL_RUN_DIR, name, NULL);
-    json_auto_t *reply = json_object();
-    bool news = false;
+    const char *name = kmr_ctl_text(PREFIX "%s", request->id);
+    const char *path = kmr_ctl_text(KMR_CTL_RUN_DIR "/%s", name);
 
-    if (!g_uuid_string_is_valid(id)) {
+    if (!g_uuid_string_is_valid(request->id)) {
         return kmr_ctl_fail(-EINVAL, "invalid ID");
     }
-    if (json_object_get(request, "args")) {
-        return start(path, json_object_get(request, "args"));
+    if (request->has_args) {
+        return start(path, request->args);
     }
-    while (!news && kmr_ctl_wait_next(&wait)) {
+    while (kmr_ctl_wait_next(&wait)) {
         /* In this order, no output can follow the status. */
         bool alive = is_supervised(path);
         g_autofree char *status = QUIETLY(kmr_ctl_root_dir_read(path, STATUS));
 
-        for (size_t i = 0; i < G_N_ELEMENTS(streams); i++) {
-            news |= add_output(reply, path, streams[i], request);
+        reply->stdout = read_output(path, "stdout", request->stdout);
+        reply->stderr = read_output(path, "stderr", request->stderr);
+        if (*reply->stdout || *reply->stderr) {
+            return 0;
         }
-        if (!news && (status || !alive)) {
+        if (status || !alive) {
             kmr_ctl_root_dir_remove(KMR_CTL_RUN_DIR, name);
             if (!status) {
                 return kmr_ctl_fail(-ESRCH, "it was killed");
             }
-            json_object_set_new(reply, STATUS,
-                                json_integer(
-                                    g_ascii_strtoll(status, NULL, 10)));
-            news = true;
+            KMR_INFO_SET(reply, status, g_ascii_strtoll(status, NULL, 10));
+            return 0;
         }
     }
-    *ret_out = json_dumps(reply, JSON_COMPACT);
     return 0;
 }
 
 /* ---- The caller ---- */
 
-/* Prints the reply's output, and moves the offsets in `request` past it. */
-static void print_output(json_t *request, const json_t *reply)
+/* Returns the number of bytes. */
+static long long print_output(FILE *file, const char *base64)
 {
-    for (size_t i = 0; i < G_N_ELEMENTS(streams); i++) {
-        FILE *file = i == 0 ? stdout : stderr;
-        gsize bytes;
-        g_autofree guchar *data =
-            g_base64_decode(kmr_ctl_json_str(reply, streams[i]), &bytes);
+    gsize bytes;
+    g_autofree guchar *data = g_base64_decode(base64, &bytes);
 
-        fwrite(data, 1, bytes, file);
-        fflush(file);
-        json_object_set_new(request, streams[i],
-                            json_integer(kmr_ctl_json_int(request, streams[i]) +
-                                         (json_int_t)bytes));
-    }
+    fwrite(data, 1, bytes, file);
+    fflush(file);
+    return (long long)bytes;
 }
 
-static kmr_err follow(const char *node, json_t *request, int *ret_status)
+static kmr_err follow(const char *node, const char *id, int *ret_status)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = RETURN_MS };
+    struct forward_request request = { .id = id };
     int err = 0;
 
     while (err != -ESRCH && kmr_ctl_wait_next(&wait)) {
-        g_autofree char *out = NULL;
-        json_auto_t *reply = NULL;
+        KMR_CTL_SCRATCH_SCOPE;
+        struct forward_reply reply;
 
-        err = kmr_ctl_nodes_run_on(node, TASK, request, &out);
+        err = KMR_CTL_CALL(forward, node, &request, &reply);
         if (err) {
             continue;
         }
         kmr_ctl_wait_restart(&wait);
-        reply = json_loads(out, 0, NULL);
-        print_output(request, reply);
-        if (json_object_get(reply, STATUS)) {
-            *ret_status = (int)kmr_ctl_json_int(reply, STATUS);
+        request.stdout += print_output(stdout, reply.stdout);
+        request.stderr += print_output(stderr, reply.stderr);
+        if (reply.has_status) {
+            *ret_status = (int)reply.status;
             return 0;
         }
     }
-    if (err) {
-        return err;
+    return err ? err : kmr_ctl_fail(-ETIMEDOUT, "no answer");
+}
+
+static kmr_err start_on(const char *node, const char *id, const char **args)
+{
+    struct forward_request request = { .id = id,
+                                       .args = args,
+                                       .has_args = true };
+
+    KMR_INFO_EACH(arg, args) {
+        if (!g_utf8_validate(arg, -1, NULL)) {
+            return kmr_ctl_fail(-EILSEQ, "%s is not UTF-8", arg);
+        }
     }
-    return kmr_ctl_fail(-ETIMEDOUT, "no answer");
+    return KMR_CTL_CALL(forward, node, &request, NULL);
+}
+
+static kmr_err run_on(const char *node, const char **args, int *ret_status)
+{
+    g_autofree char *id = g_uuid_string_random();
+
+    fflush(stdout);
+    TRY(kmr_ctl_error_prefix(start_on(node, id, args),
+                             "cannot start the backup on %s: ", node));
+    return kmr_ctl_error_prefix(follow(node, id, ret_status),
+                                "the backup on %s has no known result: ", node);
 }
 
 int kmr_ctl_forward_backup(const char *node, const char *const *args)
 {
-    g_autofree char *id = g_uuid_string_random(), *error = NULL;
-    json_auto_t *request = json_pack("{s:s, s:[]}", "id", id, "args");
-    int status = KMR_CTL_FAILED, err = 0;
+    int status = KMR_CTL_FAILED;
+    int err = run_on(node, (const char **)args, &status);
 
-    fflush(stdout);
-    for (; *args && !err; args++) {
-        if (json_array_append_new(json_object_get(request, "args"),
-                                  json_string(*args)) != 0) {
-            err =
-                CATCH(&error, kmr_ctl_fail(-EILSEQ, "%s is not UTF-8", *args));
-        }
-    }
-    err = err ? err
-              : CATCH(&error, kmr_ctl_nodes_run_on(node, TASK, request, NULL));
-    if (CATCH(&error, kmr_ctl_error_prefix(
-                          err, "cannot start the backup on %s: ", node)) == 0) {
-        json_object_del(request, "args");
-        CATCH(&error, kmr_ctl_error_prefix(
-                          CATCH(&error, follow(node, request, &status)),
-                          "the backup on %s has no known result: ", node));
-    }
-    return error ? kmr_ctl_error_exit_status(error) : status;
+    return err ? kmr_ctl_error_report(err) : status;
 }

@@ -10,474 +10,416 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <string.h>
 #include <sys/file.h>
-#include <unistd.h>
 
-#include <glib.h>
-
-#include "hypervisor/domxml.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/disk/nvram_file.h"
-#include "kemarictl/disk/replica_images.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/nvram_copy.h"
 #include "kemarictl/vm/transfer.h"
 
-#define FIRST_PROTOCOL 20 /* Older nodes do not know the task "nvram". */
 #define LOCK_FILE "/run/kemari/nvram.lock"
 
-struct kmr_ctl_nvram {
+struct session {
     const char *vm, *uuid;
     const char *node, *path; /* this node, and its file of the variables */
     long long generation;    /* of the ownership record */
-};
-
-struct session {
-    const struct kmr_ctl_nvram *nvram;
     bool boots;
-    int lock;
-    json_t *nodes;      /* the survey of each online node that keeps copies */
-    bool all_nodes;     /* No online node is hung, or too old for that. */
-    json_t *label;      /* the newest, or NULL */
-    bool reused;        /* Another VM has had this name. */
-    const char *keeper; /* a node whose copy has that label */
+
+    /* begin() sets these. */
+    const char **nodes;                /* those that are online, and not hung */
+    struct kmr_info_nvram_label label; /* the newest, if `present` */
+    const char *keeper;                /* a node whose copy has that label */
+    bool reused;                       /* Another VM has had this name. */
 };
 
-static void session_clear(struct session *session)
+/* kemarid runs few tasks at a time, and many VMs may boot at once. */
+static kmr_err take_lock(int *fd)
 {
-    json_decref(session->nodes);
-    json_decref(session->label);
-    if (session->lock >= 0) {
-        close(session->lock);
-    }
-}
-
-#define SESSION_AUTO __attribute__((cleanup(session_clear)))
-
-/* ---- asking the nodes ---- */
-
-static kmr_err ask(const char *node, json_t *request, json_t **ret_reply)
-{
-    g_autofree char *out = NULL;
-    int err = kmr_ctl_nodes_run_on(node, "nvram", request, &out);
-
-    *ret_reply = err ? NULL : json_loads(out, 0, NULL);
-    return kmr_ctl_error_prefix(err, "%s: ", node);
-}
-
-/* Gets each node's reply. A node that fails has only an "error". */
-static kmr_err ask_all(const struct session *session, json_t *request,
-                       json_t **ret_replies)
-{
-    json_auto_t *results = NULL;
-    const char *node;
-    json_t *unused;
-    /* If some node would not answer, each other is asked by itself. */
-
-    TRY(session->all_nodes ? kmr_ctl_nodes_run("nvram", request, &results) : 0);
-    *ret_replies = json_object();
-    json_object_foreach(session->nodes, node, unused) {
-        const json_t *result = json_object_get(results, node);
-        g_autofree char *error = NULL;
-        json_t *reply = NULL;
-
-        if (!result) {
-            CATCH(&error, ask(node, request, &reply));
-        } else if (json_object_get(result, "error")) {
-            error = g_strdup_printf("%s: %s", node,
-                                    kmr_ctl_json_str(result, "error"));
-        } else {
-            reply = json_loads(kmr_ctl_json_str(result, "out"), 0, NULL);
-        }
-        json_object_set_new(*ret_replies, node,
-                            reply ? reply
-                                  : json_pack("{s:s*}", "error", error));
+    *fd = open(LOCK_FILE, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (*fd < 0 || flock(*fd, LOCK_EX) != 0) {
+        return kmr_ctl_error_file("lock", LOCK_FILE, -errno);
     }
     return 0;
+}
+
+static kmr_err fail_on(const struct nvram_answer *answer)
+{
+    return kmr_ctl_fail(-EIO, "%s",
+                        kmr_ctl_task_blame(answer->node, answer->error));
 }
 
 static kmr_err list_nodes(struct session *session)
 {
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
 
-    session->nodes = json_object();
-    session->all_nodes = true;
-    if (kmr_ctl_client_get_status(NULL, &status) != 0) {
-        return -ENOTCONN;
-    }
+    TRY(kmr_ctl_client_get_status(NULL, &status));
     KMR_INFO_EACH(member, status->members) {
-        if (!kmr_info_contains(status->nodes, member->name)) {
-            continue;
-        }
-        if (member->protocol >= FIRST_PROTOCOL && member->responsive) {
-            json_object_set_new(session->nodes, member->name, json_object());
-        } else {
-            session->all_nodes = false;
+        const char *name = kmr_ctl_text("%s", member->name);
+
+        if (member->responsive && kmr_info_contains(status->nodes, name)) {
+            KMR_CTL_APPEND(session->nodes, name);
         }
     }
     return 0;
 }
 
-/* Finds the newest label. */
-static kmr_err begin(struct session *session)
+/* Takes the `lock`, which the caller closes, and finds the newest label. */
+static kmr_err begin(struct session *session, int *lock)
 {
-    const struct kmr_ctl_nvram *nvram = session->nvram;
-    json_auto_t *request =
-        json_pack("{s:s, s:s}", "op", "survey", "vm", nvram->vm);
-    json_t *replies = NULL, *reply;
-    const char *node;
+    struct nvram_request request = { .op = "survey", .vm = session->vm };
+    struct nvram_answer **answers = NULL;
 
-    /* kemarid runs few tasks at a time, and many VMs may boot at once. */
-    session->lock = open(LOCK_FILE, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
-    if (session->lock < 0 || flock(session->lock, LOCK_EX) != 0) {
-        return kmr_ctl_error_file("lock", LOCK_FILE, -errno);
-    }
+    TRY(take_lock(lock));
     TRY(list_nodes(session));
-    TRY(ask_all(session, request, &replies));
-    json_decref(session->nodes);
-    session->nodes = replies;
-    json_object_foreach(replies, node, reply) {
-        json_t *label = json_object_get(reply, "label");
-
-        if (json_object_get(reply, "error")) {
-            return kmr_ctl_fail(-EIO, "%s", kmr_ctl_json_str(reply, "error"));
-        }
-        session->reused |=
-            label && !kmr_ctl_json_is(label, "uuid", nvram->uuid);
+    TRY(KMR_CTL_CALL_EACH(nvram, session->nodes, &request, &answers));
+    KMR_INFO_EACH(answer, answers) {
+        const struct kmr_info_nvram_label *label = &answer->reply.label;
         /* A boot has the newest generation, so that label's record is lost. */
-        if (!kmr_ctl_json_is(label, "uuid", nvram->uuid) ||
-            (session->boots &&
-             kmr_ctl_json_int(label, "generation") > nvram->generation)) {
-            continue;
+        bool is_lost =
+            session->boots && label->generation > session->generation;
+
+        if (answer->err) {
+            return fail_on(answer);
         }
-        if (kmr_ctl_nvram_copy_is_older(session->label, label)) {
-            json_decref(session->label);
-            session->label = json_incref(label);
-            session->keeper = node;
+        if (strcmp(label->uuid, session->uuid) != 0) {
+            session->reused |= label->present;
+        } else if (!is_lost &&
+                   kmr_ctl_nvram_copy_is_older(&session->label, label)) {
+            session->label = *label;
+            session->keeper = answer->node;
         }
     }
     return 0;
 }
 
-/* ---- publishing ---- */
-
-/* Returns the label that follows the session's. */
-static json_t *next_label(const struct session *session, const char *owner)
+static bool is_superseded(const struct session *session)
 {
-    json_t *nodes = json_deep_copy(json_object_get(session->label, "nodes"));
-    const char *node;
-    json_t *unused;
-
-    nodes = nodes ? nodes : json_object();
-    json_object_foreach(session->nodes, node, unused) {
-        json_object_set_new(nodes, node, json_true());
-    }
-    return json_pack("{s:s, s:I, s:I, s:s, s:o}", "uuid", session->nvram->uuid,
-                     "generation", session->nvram->generation, "serial",
-                     kmr_ctl_json_int(session->label, "serial") + 1, "owner",
-                     owner, "nodes", nodes);
+    return session->label.generation > session->generation;
 }
 
-/* Stores a copy on the nodes, and takes over `label`. */
-static kmr_err store(struct session *session, json_t *label, const char *image)
+/* ---- Publishing ---- */
+
+/* Replaces the session's label by its successor, which has no image yet. */
+static void advance_label(struct session *session, const char *owner)
+{
+    const char **nodes = session->label.nodes;
+
+    KMR_INFO_EACH(node, session->nodes) {
+        if (!kmr_info_contains(nodes, node)) {
+            KMR_CTL_APPEND(nodes, node);
+        }
+    }
+    session->label = (struct kmr_info_nvram_label){
+        .present = true,
+        .uuid = session->uuid,
+        .generation = session->generation,
+        .serial = session->label.serial + 1,
+        .owner = owner,
+        .nodes = nodes,
+    };
+}
+
+/* Stores a copy with the session's label on the nodes. */
+static kmr_err store(const struct session *session, const char *image)
 {
     size_t size = strlen(image), at = 0;
 
-    json_decref(session->label);
-    session->label = label;
     do {
-        size_t bytes = MIN(size - at, KMR_CTL_NVRAM_PIECE);
-        json_auto_t *request =
-            json_pack("{s:s, s:s, s:I, s:s%, s:O*, s:b}", "op", "store", "vm",
-                      session->nvram->vm, "offset", (json_int_t)at, "piece",
-                      image + at, bytes, "label",
-                      at + bytes == size ? label : NULL, "force",
-                      session->boots);
-        json_auto_t *replies = NULL;
-        int err = ask_all(session, request, &replies);
-        const char *node;
-        json_t *reply;
+        struct nvram_request request = {
+            .op = "store",
+            .vm = session->vm,
+            .offset = (long long)at,
+            .piece = kmr_ctl_text("%.*s", (int)KMR_CTL_NVRAM_PIECE, image + at),
+            .force = session->boots,
+            .label = session->label,
+        };
+        struct nvram_answer **answers = NULL;
 
-        /* One node's full disk must not keep a guest from booting. */
-        json_object_foreach(replies, node, reply) {
-            if (!err && json_object_get(reply, "error") &&
-                (!session->boots || strcmp(node, session->nvram->node) == 0)) {
-                err =
-                    kmr_ctl_fail(-EIO, "%s", kmr_ctl_json_str(reply, "error"));
+        at += strlen(request.piece);
+        request.has_label = at == size;
+        TRY(KMR_CTL_CALL_EACH(nvram, session->nodes, &request, &answers));
+        KMR_INFO_EACH(answer, answers) {
+            /* One node's full disk must not keep a guest from booting. */
+            bool is_needed =
+                !session->boots || strcmp(answer->node, session->node) == 0;
+
+            if (answer->err && is_needed) {
+                return fail_on(answer);
             }
         }
-        if (err) {
-            return err;
-        }
-        at += bytes;
     } while (at < size);
     return 0;
 }
 
 static kmr_err publish(struct session *session)
 {
-    const struct kmr_ctl_nvram *nvram = session->nvram;
-    g_autofree char *image = NULL, *digest = NULL, *error = NULL;
-    int err = CATCH(&error, kmr_ctl_nvram_file_read(nvram->path, &image));
-    json_t *label;
+    g_autofree char *file = NULL;
+    int err = kmr_ctl_nvram_file_read(session->path, &file);
+    const char *image = file ? file : "";
 
     /* libvirt creates the file at the first boot. A later loss is no change. */
     if (err && (err != -ENOENT || !session->boots)) {
-        return kmr_ctl_fail(err, "%s", error);
+        return err;
     }
-    digest = image ? kmr_ctl_nvram_file_digest(image) : g_strdup("");
-    label = next_label(session, nvram->node);
-    json_object_set_new(label, "digest", json_string(digest));
-    json_object_set_new(label, "path", json_string(nvram->path));
-    json_object_set_new(label, "shared",
-                        json_boolean(
-                            kmr_ctl_nvram_file_is_shared(nvram->path)));
-    return store(session, label, image ? image : "");
+    advance_label(session, session->node);
+    KMR_INFO_SET(&session->label, digest, kmr_ctl_nvram_copy_digest(image));
+    KMR_INFO_SET(&session->label, path, session->path);
+    KMR_INFO_SET(&session->label, shared,
+                 kmr_ctl_nvram_file_is_shared(session->path));
+    return store(session, image);
 }
 
-static bool is_superseded(const struct session *session)
+/* This declares the file `path` the original, and copies it to the nodes. */
+#define PUBLISH_REQUEST(X, OPTIONAL) \
+    X(vm, TEXT)                      \
+    X(uuid, TEXT)                    \
+    X(path, TEXT)                    \
+    X(generation, INT)
+KMR_CTL_TASK(publish_nvram, PUBLISH_REQUEST, KMR_CTL_NO_FIELDS,
+             .name = "publish-nvram", .local = true);
+
+static kmr_err publish_nvram_run(const struct publish_nvram_request *request,
+                                 struct publish_nvram_reply *)
 {
-    return kmr_ctl_json_int(session->label, "generation") >
-           session->nvram->generation;
+    struct session session = { request->vm, request->uuid, kmr_ctl_task_node(),
+                               request->path,
+                               .generation = request->generation };
+    KMR_CTL_FD_AUTO int lock = -1;
+
+    TRY(begin(&session, &lock));
+    return is_superseded(&session) ? 0 : publish(&session);
 }
 
-kmr_err kmr_ctl_nvram_publish(const char *node, const json_t *request)
+/* ---- Fetching ---- */
+
+/*
+ * Reads the file `path` of `node`, or its copy if `path` is NULL. The digest
+ * must be `wanted`, or for NULL the one that the node reports.
+ */
+static kmr_err download(const struct session *session, const char *node,
+                        const char *path, const char *wanted, GString *image)
 {
-    const struct kmr_ctl_nvram nvram = {
-        kmr_ctl_json_str(request, "vm"),
-        kmr_ctl_json_str(request, "uuid"),
-        node,
-        kmr_ctl_json_str(request, "path"),
-        kmr_ctl_json_int(request, "generation"),
-    };
-    SESSION_AUTO struct session session = { .nvram = &nvram, .lock = -1 };
-    int err = begin(&session);
+    struct nvram_request request = { .op = "read",
+                                     .vm = session->vm,
+                                     .path = path };
+    struct nvram_reply reply;
 
-    return err || is_superseded(&session) ? err : publish(&session);
+    do {
+        TRY(kmr_ctl_error_prefix(KMR_CTL_CALL(nvram, node, &request, &reply),
+                                 "%s: ", node));
+        g_string_append(image, reply.piece);
+        request.offset = (long long)image->len;
+    } while (*reply.piece &&
+             request.offset < MIN(reply.size, KMR_CTL_NVRAM_MAX_IMAGE));
+
+    g_autofree char *digest = kmr_ctl_nvram_file_digest(image->str);
+
+    if (strcmp(digest, wanted ? wanted : reply.digest) != 0) {
+        return kmr_ctl_fail(-EIO, "those from %s have the wrong digest", node);
+    }
+    return 0;
 }
 
-/* ---- fetching ---- */
-
-/* Installs the file `path` of `node`, or its copy if `path` is NULL. */
-static kmr_err install(const struct kmr_ctl_nvram *nvram, const char *node,
+/* Replaces the local file by such a download, and keeps what it had. */
+static kmr_err install(const struct session *session, const char *node,
                        const char *path, const char *wanted)
 {
     g_autoptr(GString) image = g_string_new(NULL);
-    g_autofree char *old = NULL, *digest = NULL, *kept = NULL;
-    json_auto_t *reply = NULL;
+    g_autofree char *old = NULL;
 
-    do {
-        json_auto_t *request =
-            json_pack("{s:s, s:s, s:s*, s:I}", "op", "read", "vm", nvram->vm,
-                      "path", path, "offset", (json_int_t)image->len);
-
-        json_decref(reply);
-        TRY(ask(node, request, &reply));
-        g_string_append(image, kmr_ctl_json_str(reply, "piece"));
-    } while (*kmr_ctl_json_str(reply, "piece") &&
-             image->len < KMR_CTL_NVRAM_MAX_IMAGE &&
-             (long long)image->len < kmr_ctl_json_int(reply, "size"));
-    digest = kmr_ctl_nvram_file_digest(image->str);
-    wanted = wanted ? wanted : kmr_ctl_json_str(reply, "digest");
-    if (strcmp(digest, wanted) != 0) {
-        return kmr_ctl_fail(-EIO, "those from %s have the wrong digest", node);
-    }
-    if (QUIETLY(kmr_ctl_nvram_file_read(nvram->path, &old)) == 0) {
+    TRY(download(session, node, path, wanted, image));
+    if (QUIETLY(kmr_ctl_nvram_file_read(session->path, &old)) == 0) {
         if (strcmp(old, image->str) == 0) {
             return 0;
         }
-        kept =
-            g_strdup_printf(KMR_CTL_NVRAM_COPY_DIR "/%s.nvram.old", nvram->vm);
-        TRY(kmr_ctl_nvram_file_write(kept, old));
+        TRY(kmr_ctl_nvram_file_write(
+            kmr_ctl_text(KMR_CTL_NVRAM_COPY_DIR "/%s.nvram.old", session->vm),
+            old));
     }
     /* A missing directory is not the missing original that callers expect. */
-    return kmr_ctl_nvram_file_write(nvram->path, image->str) ? -EIO : 0;
+    return kmr_ctl_nvram_file_write(session->path, image->str) ? -EIO : 0;
 }
 
 /* Without a known owner, the hosts must have at most one version. */
 static kmr_err fetch_only_version(const struct session *session)
 {
-    const struct kmr_ctl_nvram *nvram = session->nvram;
-    json_auto_t *request = json_pack("{s:s, s:s, s:s}", "op", "survey", "vm",
-                                     nvram->vm, "path", nvram->path);
-    json_auto_t *hosts = NULL, *replies = NULL;
-    const char *node, *holder = NULL, *found = NULL, *absent = NULL;
-    json_t *unused;
+    struct nvram_request request = { .op = "survey",
+                                     .vm = session->vm,
+                                     .path = session->path };
+    struct nvram_answer **answers = NULL;
+    const struct nvram_answer *holder = NULL;
+    const char **hosts = NULL, *absent = NULL;
 
-    TRY(kmr_ctl_nodes_hosts(nvram->vm, &hosts));
-    TRY(ask_all(session, request, &replies));
-    json_object_foreach(hosts, node, unused) {
-        const json_t *reply = json_object_get(replies, node);
-        const char *digest = kmr_ctl_json_str(reply, "digest");
+    TRY(kmr_ctl_nodes_load_hosts(session->vm, &hosts));
+    TRY(KMR_CTL_CALL_EACH(nvram, session->nodes, &request, &answers));
+    KMR_INFO_EACH(host, hosts) {
+        const struct nvram_answer *answer = KMR_INFO_FIND(answers, node, host);
 
-        if (json_object_get(reply, "error")) {
-            return kmr_ctl_fail(-EIO, "%s", kmr_ctl_json_str(reply, "error"));
-        }
-        if (*digest && found && strcmp(digest, found) != 0) {
+        if (!answer) {
+            absent = host;
+        } else if (answer->err) {
+            return fail_on(answer);
+        } else if (!*answer->reply.digest) {
+            continue;
+        } else if (holder &&
+                   strcmp(answer->reply.digest, holder->reply.digest) != 0) {
             return kmr_ctl_fail(
                 -ESTALE,
                 "%s and %s have different ones; keep %s only where the guest "
                 "ran last",
-                holder, node, nvram->path);
+                holder->node, host, session->path);
+        } else {
+            holder = answer;
         }
-        absent = reply ? absent : node;
-        holder = *digest ? node : holder;
-        found = *digest ? digest : found;
     }
-    if (!found && absent) {
-        return kmr_ctl_fail(-EHOSTDOWN,
-                            "%s may have them; start or upgrade it, or "
-                            "see: kemarictl force-boot %s",
-                            absent, nvram->vm);
+    if (holder) {
+        return install(session, holder->node, session->path,
+                       holder->reply.digest);
     }
-    return found ? install(nvram, holder, nvram->path, found) : 0;
+    if (absent) {
+        return kmr_ctl_fail(
+            -EHOSTDOWN,
+            "%s may have them; start it, or see: kemarictl force-boot %s",
+            absent, session->vm);
+    }
+    return 0;
 }
 
 static kmr_err fetch(const struct session *session)
 {
-    const struct kmr_ctl_nvram *nvram = session->nvram;
-    const json_t *label = session->label;
-    const char *owner = kmr_ctl_json_str(label, "owner");
-    const char *path = json_string_value(json_object_get(label, "path"));
-    const char *digest = json_string_value(json_object_get(label, "digest"));
-    bool online = json_object_get(session->nodes, owner);
+    const struct kmr_info_nvram_label *label = &session->label;
+    const char *owner = label->present ? label->owner : "";
+    bool online = kmr_info_contains(session->nodes, owner);
 
     /* The original also has the changes since the copy, such as a restore. */
     if (online) {
-        g_autofree char *error = NULL;
         /* An administrator may have changed the definition, or made a file. */
-        bool renamed = strcmp(owner, nvram->node) == 0 &&
-                       g_file_test(nvram->path, G_FILE_TEST_EXISTS);
-        int err =
-            CATCH(&error, install(nvram, owner,
-                                  path && !renamed ? path : nvram->path, NULL));
+        bool renamed = strcmp(owner, session->node) == 0 &&
+                       g_file_test(session->path, G_FILE_TEST_EXISTS);
+        const char *path =
+            label->has_path && !renamed ? label->path : session->path;
+        int err = install(session, owner, path, NULL);
 
         if (err != -ENOENT) {
-            return err ? kmr_ctl_fail(err, "%s", error) : 0;
+            return err;
         }
     }
-    if (!json_is_false(json_object_get(label, "shared")) &&
-        kmr_ctl_nvram_file_is_shared(nvram->path)) {
+    if ((!label->has_shared || label->shared) &&
+        kmr_ctl_nvram_file_is_shared(session->path)) {
         return 0;
     }
-    if (digest) {
-        return *digest ? install(nvram, session->keeper, NULL, digest) : 0;
+    if (label->has_digest) {
+        return *label->digest
+                   ? install(session, session->keeper, NULL, label->digest)
+                   : 0;
     }
     if (*owner && !online) {
-        return kmr_ctl_fail(-EHOSTDOWN,
-                            "only %s has them; start or upgrade it, or "
-                            "see: kemarictl force-boot %s",
-                            owner, nvram->vm);
+        return kmr_ctl_fail(
+            -EHOSTDOWN,
+            "only %s has them; start it, or see: kemarictl force-boot %s",
+            owner, session->vm);
     }
     return fetch_only_version(session);
 }
 
-static kmr_err explain(const struct kmr_ctl_nvram *nvram, int err)
+static kmr_err explain(const struct session *session, int err)
 {
     return kmr_ctl_error_prefix(err, "%s lacks the UEFI variables of %s: ",
-                                nvram->node, nvram->vm);
+                                session->node, session->vm);
 }
 
-static kmr_err boot(const struct kmr_ctl_nvram *nvram, const char *previous,
-                    bool forced)
-{
-    SESSION_AUTO struct session session = { .nvram = nvram,
-                                            .boots = true,
-                                            .lock = -1 };
-    g_autofree char *error = NULL;
-    int err = begin(&session);
+/* ---- A boot ---- */
 
-    previous = session.reused && !session.label ? "" : previous;
+/* This gives the domain's file the current variables, and publishes it. */
+#define BOOT_REQUEST(X, OPTIONAL)                                      \
+    X(vm, TEXT)                                                        \
+    X(xml, TEXT)                                                       \
+    X(generation, INT)                                                 \
+    X(previous, TEXT) /* the node of the record's last owner, or "" */ \
+    X(forced, BOOL)   /* If the variables are out of reach, the file stays. */
+KMR_CTL_TASK(boot_nvram, BOOT_REQUEST, KMR_CTL_NO_FIELDS, .name = "boot-nvram",
+             .local = true);
+
+static kmr_err boot(struct session *session, const char *previous, bool forced)
+{
+    const struct kmr_info_nvram_label *label = &session->label;
+    KMR_CTL_FD_AUTO int lock = -1;
+
+    TRY(begin(session, &lock));
     /*
-     * Kemari 0.2 makes no copies, so its last owner has the original. The
-     * record no longer names that node, so the label must, even if this fails.
+     * A guest that last ran under Kemari 0.2 has left no copy, so its last owner
+     * has the original. The record no longer names that node, so the label must,
+     * even if this boot fails.
      */
-    if (!err &&
-        (!session.label ||
-         (*previous && !json_object_get(json_object_get(session.label, "nodes"),
-                                        previous)))) {
-        err = store(&session, next_label(&session, previous), "");
+    if (!label->present ||
+        (*previous && !kmr_info_contains(label->nodes, previous))) {
+        advance_label(session,
+                      session->reused && !label->present ? "" : previous);
+        TRY(store(session, ""));
     }
+
     /* A guest that is being adopted ran last on this node. */
-    if (!err && !kmr_ctl_transfer_is_active(nvram->vm) &&
-        (err = CATCH(&error, fetch(&session)))) {
-        err = forced && err == -EHOSTDOWN ? 0 : kmr_ctl_fail(err, "%s", error);
+    int err = kmr_ctl_transfer_is_active(session->vm) ? 0 : fetch(session);
+
+    if (err && !(forced && err == -EHOSTDOWN)) {
+        return err;
     }
-    return explain(nvram, err ? err : publish(&session));
+    return publish(session);
 }
 
-kmr_err kmr_ctl_nvram_boot(const char *node, const json_t *request)
+static kmr_err boot_nvram_run(const struct boot_nvram_request *request,
+                              struct boot_nvram_reply *)
 {
-    const char *vm = kmr_ctl_json_str(request, "vm");
-    const char *xml = kmr_ctl_json_str(request, "xml");
-    struct kmr_domxml_error error = { 0 };
-    g_autofree char *path = NULL;
-    struct kmr_domxml *dom;
-    int err = kmr_domxml_read_text(xml, strlen(xml), vm, &dom, &error);
+    struct kmr_ctl_domain *domain = NULL;
 
-    if (err) {
-        return kmr_ctl_fail(err, "%s", error.text);
+    TRY(kmr_ctl_domain_parse(request->xml, request->vm, &domain));
+    if (!domain->nvram) {
+        return 0;
     }
-    if ((path = kmr_ctl_replica_images_nvram(dom))) {
-        const struct kmr_ctl_nvram nvram = {
-            vm,
-            kmr_domxml_uuid(dom),
-            node,
-            path,
-            kmr_ctl_json_int(request, "generation"),
-        };
 
-        err = boot(&nvram, kmr_ctl_json_str(request, "previous"),
-                   kmr_ctl_json_bool(request, "forced"));
-    }
-    kmr_domxml_free(dom);
-    return err;
+    struct session session = { request->vm,         domain->uuid,
+                               kmr_ctl_task_node(), domain->nvram,
+                               request->generation, .boots = true };
+
+    return explain(&session,
+                   boot(&session, request->previous, request->forced));
 }
 
-/* ---- stopped VMs ---- */
+/* ---- Stopped VMs ---- */
 
-static kmr_err update(const struct kmr_ctl_nvram *nvram, bool fetches)
+static kmr_err update(struct session *session, bool fetches)
 {
-    SESSION_AUTO struct session session = { .nvram = nvram, .lock = -1 };
-    int err = begin(&session);
+    KMR_CTL_FD_AUTO int lock = -1;
 
-    if (!err && is_superseded(&session)) {
-        err = kmr_ctl_fail(-EAGAIN, "it was started meanwhile");
+    TRY(begin(session, &lock));
+    if (is_superseded(session)) {
+        return kmr_ctl_fail(-EAGAIN, "it was started meanwhile");
     }
-    if (!err && fetches) {
-        err = fetch(&session);
+    if (fetches) {
+        TRY(fetch(session));
     }
-    if (!err && g_file_test(nvram->path, G_FILE_TEST_EXISTS)) {
-        err = publish(&session);
-    }
-    return fetches ? explain(nvram, err) : err;
+    return g_file_test(session->path, G_FILE_TEST_EXISTS) ? publish(session)
+                                                          : 0;
 }
 
 static kmr_err update_stopped(const struct kmr_ctl_vm *vm, bool fetches)
 {
-    const struct kmr_ctl_definition *definition = vm->definition;
-    g_autofree char *path = NULL;
-    struct kmr_domxml *dom;
-    int err = 0;
+    const struct kmr_ctl_domain *domain =
+        vm->definition ? vm->definition->domain : NULL;
 
-    if (vm->primary[0] || !definition ||
-        definition->storage == KMR_CTL_STORAGE_REPLICATED ||
-        kmr_domxml_read_text(definition->xml, strlen(definition->xml), vm->name,
-                             &dom, NULL) != 0) {
+    if (vm->primary[0] || !domain || !domain->nvram ||
+        vm->definition->storage == KMR_CTL_STORAGE_REPLICATED) {
         return 0;
     }
-    if ((path = kmr_ctl_replica_images_nvram(dom))) {
-        const struct kmr_ctl_nvram nvram = { vm->name, kmr_domxml_uuid(dom),
-                                             vm->node, path, vm->generation };
 
-        err = update(&nvram, fetches);
-    }
-    kmr_domxml_free(dom);
-    return err;
+    struct session session = { vm->name, domain->uuid, vm->node, domain->nvram,
+                               .generation = vm->generation };
+    int err = update(&session, fetches);
+
+    return fetches ? explain(&session, err) : err;
 }
 
 kmr_err kmr_ctl_nvram_fetch(const struct kmr_ctl_vm *vm)

@@ -14,9 +14,9 @@
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/remote.h"
 #include "kemarictl/vm/schedule.h"
 #include "kemarictl/vm/domain.h"
-#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/util/scratch.h"
 
@@ -570,15 +570,13 @@ kmr_err kmr_ctl_vm_stop(struct kmr_ctl_vm *vm)
 
 kmr_err kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request)
 {
-    json_auto_t *task = json_pack("{s:s}", "vm", vm->name);
-
     /*
      * Only root may reach another node. The local kemarid names the right one.
      */
     return vm->runs_here || geteuid() != 0
                ? kmr_ctl_client_call(KMR_ARGV(request, vm->name),
                                      KMR_CTL_CLIENT_WAIT_MS, NULL)
-               : kmr_ctl_nodes_run_on(vm->primary, request, task, NULL);
+               : kmr_ctl_remote_request(vm->primary, request, vm->name);
 }
 
 kmr_err kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request)

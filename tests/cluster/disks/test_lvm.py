@@ -256,12 +256,12 @@ def test_full_thin_pool():
 
 
 def test_volume_is_removed_unless_it_has_a_snapshot():
-    def storage(**request):
+    def storage(name, **request):
         return kemarictl(f"node-task {NODE}",
-                         {"task": "storage", "request": request})
+                         {"task": f"{name}-storage", "request": request})
 
     def survey():
-        return storage(vm="old", hosts={NODE: True})
+        return storage("survey", vm="old")
 
     assert "created" in provision("old", 8)
     live_path(PEER, "/run/old.xml").write_text(domain("old"))
@@ -271,7 +271,7 @@ def test_volume_is_removed_unless_it_has_a_snapshot():
     assert list(survey()["errors"]) == ["/dev/vg/old has the snapshot snap"]
     shell("lvremove -y vg/snap")
     found = survey()
-    assert found["files"]["/dev/vg/old"] and not found["errors"]
+    assert found["storage"]["existing"]["/dev/vg/old"] and not found["errors"]
     for _ in range(2):
-        assert not storage(surveys={NODE: found})["errors"]
+        assert not storage("delete", hosts=[found["storage"]])["errors"]
         assert "old" not in shell("lvs")

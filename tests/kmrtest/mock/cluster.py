@@ -178,6 +178,10 @@ class Cluster:
         self.kemarid.online.remove("node3")
         settle("--node-down=node3")
 
+    def enter_node3_old(self) -> None:
+        """node3 runs release 0.3."""
+        self.kemarid.protocols["node3"] = 20
+
     def enter_no_quorum(self) -> None:
         self.kemarid.quorate = False
         self.kemarid.online = ["node1"]

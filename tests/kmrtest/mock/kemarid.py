@@ -17,6 +17,7 @@ from xml.etree import ElementTree
 from kmrtest import build
 from kmrtest.component import program, run
 
+PROTOCOL = 21
 NODES = "node1", "node2", "node3"
 TOP = Path("/run/mock")
 CIB, LOG = TOP / "cib.xml", TOP / "log"
@@ -77,6 +78,7 @@ def definition(cib: ElementTree.Element, vm: str, name: str) -> str:
 class Kemarid:
     def __init__(self) -> None:
         self.quorate = True
+        self.protocols: dict[str, int] = {}  # of the nodes that differ
         self.online = list(NODES)
         # These members replace those of a VM's status. The keys are the VMs
         # that kemarid knows.
@@ -126,6 +128,7 @@ class Kemarid:
             "members": [{"name": node, "id": number,
                          "corosync": node in self.online,
                          "responsive": node in self.online,
+                         "protocol": self.protocols.get(node, PROTOCOL),
                          "survey": {"libvirt": True, "memory_mib": 8192}}
                         for number, node in enumerate(NODES, 1)],
             "pairs": [self.pair(cib, name) for name in self.pairs
