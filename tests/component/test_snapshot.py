@@ -16,6 +16,9 @@ from kmrtest.mock.kemarid import CIB, TOP, instances, settle
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
 CALLS = Path("/run/calls")
+DEFAULTS = """<rsc_defaults><meta_attributes id='defaults'>
+<nvpair id='default-role' name='target-role' value='Stopped'/>
+</meta_attributes></rsc_defaults>"""
 PLAIN = """<primitive id='vm0' class='ocf' provider='kemari' type='vm'>
 <meta_attributes id='own'><nvpair id='role' name='target-role' value='{}'/>
 </meta_attributes></primitive>"""
@@ -70,8 +73,7 @@ def test_failed_query_creates_no_second_resource(cluster, watch_cibadmin):
 
 def test_start_overrides_a_stopped_default(cluster):
     cluster.reset("stopped")
-    run("crm_attribute", "--type=rsc_defaults", "--name=target-role",
-        "--update=Stopped")
+    run("cibadmin", "--create", "--scope=configuration", "--xml-text", DEFAULTS)
     kemarictl("start", "vm0")
     assert primary("vm0") == "node1" and not primary("vm1")
     kemarictl("stop", "vm0")
@@ -128,5 +130,5 @@ def test_record_has_the_operands(cluster, watch_cibadmin):
     assert record.find("*/nvpair[@name='device']").get("value") == "vdb"
     overview = json.loads(kemarictl("overview", "--output-as=json"))
     assert overview["operations"][0]["undo"] == "kemarictl detach vm0 vdb"
-    kemarictl("attach", "vm0", TOP / "work/disk.xml")
+    kemarictl("cancel", "vm0")
     assert "kemari-operand" not in CIB.read_text()
