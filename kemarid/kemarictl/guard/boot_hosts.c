@@ -141,7 +141,13 @@ static const char *find_data_obstacle(const struct kmr_info_pair *pair,
 static const char *only_node(const struct kmr_ctl_effect *effect,
                              const struct kmr_info_pair *pair)
 {
-    return effect->kind == KMR_CTL_RESTART ? pair->primary.node : effect->node;
+    if (effect->kind == KMR_CTL_RESTART) {
+        return pair->primary.node;
+    }
+    /* What one node writes to shared disks, each one can boot. */
+    bool is_shared = pair->present && !pair->replicated_disks.present;
+
+    return is_shared && !effect->live ? NULL : effect->node;
 }
 
 static void add_host(struct kmr_ctl_boot *boot,
@@ -181,14 +187,8 @@ static void add_hosts(struct kmr_ctl_boot *boot,
         add_host(boot, evidence, only);
         return;
     }
-    /* kemarid prefers the node on which the guest last ran. */
-    if (kmr_info_contains(hosts, pair->owner)) {
-        add_host(boot, evidence, pair->owner);
-    }
     KMR_INFO_EACH(node, hosts) {
-        if (!g_str_equal(node, pair->owner)) {
-            add_host(boot, evidence, node);
-        }
+        add_host(boot, evidence, node);
     }
 }
 

@@ -13,7 +13,7 @@ struct kmr_ctl_boot *kmr_ctl_boot_hosts_inspect(
     const struct kmr_ctl_evidence *evidence,
     const struct kmr_ctl_effect *effect);
 
-/* Returns the list of the hosts without an obstacle, in their order. */
+/* Returns the list of the hosts without an obstacle. */
 const char **kmr_ctl_boot_hosts_able(const struct kmr_ctl_boot *boot);
 
 #endif

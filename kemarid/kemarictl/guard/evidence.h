@@ -24,7 +24,7 @@ struct kmr_ctl_boot {
     const struct kmr_ctl_effect *effect;
     const struct kmr_ctl_domain *domain; /* the stored one, if it was read */
     const char *obstacle;                /* one on all nodes, or NULL */
-    struct kmr_ctl_boot_host **hosts;    /* with the preferred one first */
+    struct kmr_ctl_boot_host **hosts;
     const struct kmr_ctl_fate *fate; /* NULL if the scheduler was not asked */
     const char *constraint;          /* the one that prevents it, or NULL */
 };

@@ -62,9 +62,9 @@ static kmr_err apply_changes(const struct kmr_ctl_evidence *evidence,
     kmr_ctl_schedule_follow(cib, evidence->cluster->status);
     KMR_INFO_EACH(pair, evidence->cluster->status->pairs) {
         if (leaves(evidence->plan, pair)) {
-            kmr_ctl_schedule_set_scores(cib, kmr_ctl_pair_status_resource(pair),
-                                        (const char *[]){ pair->standby.node,
-                                                          NULL });
+            kmr_ctl_schedule_set_running(cib,
+                                         kmr_ctl_pair_status_resource(pair),
+                                         pair->standby.node, "");
         }
     }
     KMR_INFO_EACH(effect, evidence->plan->effects) {
@@ -73,19 +73,22 @@ static kmr_err apply_changes(const struct kmr_ctl_evidence *evidence,
     return 0;
 }
 
-static kmr_err apply_boot(xmlNode *cib, const struct kmr_ctl_boot *boot)
+static kmr_err apply_boot(const struct kmr_ctl_evidence *evidence, xmlNode *cib,
+                          const struct kmr_ctl_boot *boot)
 {
     xmlNode *config = kmr_xml_child(cib, "configuration");
     const char *vm = boot->effect->vm;
 
     /* Pacemaker does not notice a restart, for which the role must stay. */
-    if (boot->effect->kind == KMR_CTL_BOOT) {
-        TRY(kmr_ctl_vm_resource_create(config, vm));
-        TRY(kmr_ctl_vm_resource_enable(config, vm, true));
-        kmr_ctl_schedule_forget(cib, id_in(cib, vm));
+    if (boot->effect->kind == KMR_CTL_RESTART) {
+        return 0;
     }
-    kmr_ctl_schedule_set_scores(cib, id_in(cib, vm),
-                                kmr_ctl_boot_hosts_able(boot));
+    TRY(kmr_ctl_vm_resource_create(config, vm));
+    TRY(kmr_ctl_vm_resource_enable(config, vm, true));
+    kmr_ctl_schedule_forget(cib, id_in(cib, vm));
+    kmr_ctl_schedule_set_bootable(cib, id_in(cib, vm),
+                                  kmr_ctl_boot_hosts_able(boot),
+                                  kmr_ctl_evidence_pair(evidence, vm)->owner);
     return 0;
 }
 
@@ -177,13 +180,14 @@ static const char *find_better_standby(const struct kmr_ctl_evidence *evidence,
                  "[.!='%s' and .!='%s']",
                  id, pair->primary.node, pair->standby.node) {
         const char *node = kmr_ctl_xml_str(idle, ".");
-        const char *nodes[] = { pair->primary.node, node, NULL };
         xmlNode *cib = kmr_ctl_schedule_copy(stage->cib);
         struct kmr_ctl_fate **fates = NULL;
 
-        kmr_ctl_schedule_set_scores(cib, id,
-                                    leaves(evidence->plan, pair) ? nodes + 1
-                                                                 : nodes);
+        if (leaves(evidence->plan, pair)) {
+            kmr_ctl_schedule_set_running(cib, id, node, "");
+        } else {
+            kmr_ctl_schedule_set_running(cib, id, pair->primary.node, node);
+        }
         if (QUIETLY(kmr_ctl_schedule_get(cib, &fates)) == 0 &&
             kmr_ctl_schedule_survives(kmr_ctl_schedule_fate(fates, id)) &&
             count_lost(fates) < count_lost(stage->fates)) {
@@ -310,7 +314,7 @@ kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)
         stage = (struct stage){ .cib = stage.settled };
     }
     KMR_INFO_EACH(boot, evidence->boots) {
-        TRY(apply_boot(stage.cib, boot));
+        TRY(apply_boot(evidence, stage.cib, boot));
     }
     find_upsets(evidence, &stage, &anyway);
     if (!evidence->unscheduled) {

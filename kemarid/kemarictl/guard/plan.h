@@ -23,8 +23,9 @@
  *            own records in the CIB's templates need no effect.
  * DEFINE     vm, xml, [replaces]
  * BOOT       vm, [node, replaces, live]: A VM without a resource gets one.
- *            `node` says that the plan puts the VM's data there, or lets it
- *            boot there. Otherwise the data must be current somewhere.
+ *            `node` says that the plan puts the VM's data there, or that it
+ *            runs there `live`. Otherwise the data must be current somewhere.
+ *            A new VM with shared disks has no `node`.
  * STOP, KILL, RESET, RESTART  vm
  * MOVE       vm, [asked]
  * DRAIN      node

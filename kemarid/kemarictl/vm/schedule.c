@@ -48,19 +48,33 @@ static void set_attribute(xmlNode *node_state, const char *name,
                     name, name, value);
 }
 
-void kmr_ctl_schedule_set_scores(xmlNode *cib, const char *id,
-                                 const char **nodes)
+/* Without a `node`, this sets the score of all. */
+static void set_score(xmlNode *cib, const char *id, const char *node, int score)
 {
     KMR_XML_EACH(node_state, cib, "status/node_state") {
-        const char *node = kmr_ctl_xml_str(node_state, "@uname");
-        int score = KMR_SCORE_NEVER;
-
-        if (kmr_info_contains(nodes, node)) {
-            score = g_str_equal(node, nodes[0]) ? KMR_SCORE_OWNER
-                                                : KMR_SCORE_SYNCHRONIZED;
+        if (!node || kmr_xml_prop_is(node_state, "uname", node)) {
+            set_attribute(node_state, kmr_ctl_text("master-%s", id),
+                          kmr_ctl_text("%d", score));
         }
-        set_attribute(node_state, kmr_ctl_text("master-%s", id),
-                      kmr_ctl_text("%d", score));
+    }
+}
+
+void kmr_ctl_schedule_set_running(xmlNode *cib, const char *id,
+                                  const char *primary, const char *standby)
+{
+    set_score(cib, id, NULL, KMR_SCORE_NEVER);
+    set_score(cib, id, standby, KMR_SCORE_SYNCHRONIZED);
+    set_score(cib, id, primary, KMR_SCORE_OWNER);
+}
+
+void kmr_ctl_schedule_set_bootable(xmlNode *cib, const char *id,
+                                   const char **nodes, const char *last_owner)
+{
+    set_score(cib, id, NULL, KMR_SCORE_NEVER);
+    KMR_INFO_EACH(node, nodes) {
+        set_score(cib, id, node,
+                  g_str_equal(node, last_owner) ? KMR_SCORE_LAST_OWNER
+                                                : KMR_SCORE_MEMBER);
     }
 }
 
@@ -86,14 +100,13 @@ void kmr_ctl_schedule_set_standby(xmlNode *cib, const char *node)
 void kmr_ctl_schedule_follow(xmlNode *cib, const struct kmr_info_status *status)
 {
     KMR_INFO_EACH(pair, status->pairs) {
-        const char *nodes[] = { pair->primary.node, NULL, NULL };
+        bool has_standby = kmr_ctl_pair_status_is(pair, "protected");
 
-        if (kmr_ctl_pair_status_is(pair, "protected")) {
-            nodes[1] = pair->standby.node;
-        }
         if (*pair->primary.node) {
-            kmr_ctl_schedule_set_scores(cib, kmr_ctl_pair_status_resource(pair),
-                                        nodes);
+            kmr_ctl_schedule_set_running(cib,
+                                         kmr_ctl_pair_status_resource(pair),
+                                         pair->primary.node,
+                                         has_standby ? pair->standby.node : "");
         }
     }
 }

@@ -19,12 +19,14 @@ struct kmr_ctl_fate {
     bool is_fence_device;
 };
 
-/* Returns a copy of `cib`, which the next three functions may change. */
+/* Returns a copy of `cib`, which the next functions may change. */
 xmlNode *kmr_ctl_schedule_copy(const xmlNode *cib);
 
-/* Lets only the `nodes` promote the primitive `id`, preferably the first. */
-void kmr_ctl_schedule_set_scores(xmlNode *cib, const char *id,
-                                 const char **nodes);
+/* These set kemarid's scores for the primitive `id`. A node may be "". */
+void kmr_ctl_schedule_set_running(xmlNode *cib, const char *id,
+                                  const char *primary, const char *standby);
+void kmr_ctl_schedule_set_bootable(xmlNode *cib, const char *id,
+                                   const char **nodes, const char *last_owner);
 
 /* Makes the primitive `id` stopped, and free of failures. */
 void kmr_ctl_schedule_forget(xmlNode *cib, const char *id);

@@ -158,7 +158,7 @@ def declared_plan(rng: random.Random, label: str, world: World,
     if copied := rng.choice(["uuid", "image", "mac", None, None]):
         setattr(new, copied, getattr(vm, copied))
     return [{"kind": "define", "vm": "new", "xml": new.domain()},
-            {"kind": "boot"} | here | {"vm": "new"}]
+            {"kind": "boot", "vm": "new"}]
 
 
 def random_case(rng: random.Random, world: World) -> Case:
