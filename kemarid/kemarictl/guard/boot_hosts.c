@@ -176,18 +176,12 @@ static void add_hosts(struct kmr_ctl_boot *boot,
     const char *vm = boot->effect->vm;
     const struct kmr_info_pair *pair = kmr_ctl_evidence_pair(evidence, vm);
     const char *only = only_node(boot->effect, pair);
-    const char **hosts = NULL;
 
-    KMR_XML_EACH(
-        name, evidence->cluster->config,
-        "nodes/node[not(@type='remote')]/@uname[not(.=//rsc_location[@resource-discovery='never']/@node)]") {
-        KMR_CTL_APPEND(hosts, kmr_ctl_xml_str(name, "."));
-    }
     if (only) {
         add_host(boot, evidence, only);
         return;
     }
-    KMR_INFO_EACH(node, hosts) {
+    KMR_INFO_EACH(node, kmr_ctl_nodes_hosts(evidence->cluster->config, vm)) {
         add_host(boot, evidence, node);
     }
 }

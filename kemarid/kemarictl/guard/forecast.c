@@ -73,23 +73,38 @@ static kmr_err apply_changes(const struct kmr_ctl_evidence *evidence,
     return 0;
 }
 
-static kmr_err apply_boot(const struct kmr_ctl_evidence *evidence, xmlNode *cib,
-                          const struct kmr_ctl_boot *boot)
+/* Pacemaker does not notice a RESTART, for which the role must simply stay. */
+static kmr_err enable_boots(const struct kmr_ctl_evidence *evidence,
+                            xmlNode *cib)
 {
     xmlNode *config = kmr_xml_child(cib, "configuration");
-    const char *vm = boot->effect->vm;
 
-    /* Pacemaker does not notice a restart, for which the role must stay. */
-    if (boot->effect->kind == KMR_CTL_RESTART) {
-        return 0;
+    KMR_INFO_EACH(boot, evidence->boots) {
+        const char *vm = boot->effect->vm;
+        const char *runs_on = boot->effect->live ? boot->effect->node : NULL;
+
+        if (boot->effect->kind == KMR_CTL_BOOT) {
+            TRY(kmr_ctl_vm_resource_create(config, vm));
+            TRY(kmr_ctl_vm_resource_enable(config, vm, true));
+            kmr_ctl_schedule_forget(cib, id_in(cib, vm));
+            kmr_ctl_schedule_set_running(cib, id_in(cib, vm),
+                                         runs_on ? runs_on : "", "");
+        }
     }
-    TRY(kmr_ctl_vm_resource_create(config, vm));
-    TRY(kmr_ctl_vm_resource_enable(config, vm, true));
-    kmr_ctl_schedule_forget(cib, id_in(cib, vm));
-    kmr_ctl_schedule_set_bootable(cib, id_in(cib, vm),
-                                  kmr_ctl_boot_hosts_able(boot),
-                                  kmr_ctl_evidence_pair(evidence, vm)->owner);
     return 0;
+}
+
+static void score_boots(const struct kmr_ctl_evidence *evidence, xmlNode *cib)
+{
+    KMR_INFO_EACH(boot, evidence->boots) {
+        const char *vm = boot->effect->vm;
+
+        if (boot->effect->kind == KMR_CTL_BOOT) {
+            kmr_ctl_schedule_set_bootable(
+                cib, id_in(cib, vm), kmr_ctl_boot_hosts_able(boot),
+                kmr_ctl_evidence_pair(evidence, vm)->owner);
+        }
+    }
 }
 
 /* ---- The comparison ---- */
@@ -261,6 +276,14 @@ static void find_upsets(struct kmr_ctl_evidence *evidence, struct stage *stage,
     }
 }
 
+/* Lets Pacemaker act, and makes the result the next stage. */
+static void advance(struct kmr_ctl_evidence *evidence, struct stage *stage,
+                    struct stage *anyway)
+{
+    find_upsets(evidence, stage, anyway);
+    *stage = (struct stage){ .cib = stage->settled };
+}
+
 static void find_boots(struct kmr_ctl_evidence *evidence,
                        const struct stage *stage)
 {
@@ -307,14 +330,15 @@ kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)
 
     kmr_ctl_schedule_follow(anyway.cib, cluster->status);
     TRY(apply_changes(evidence, stage.cib));
-    /* What a stop takes along is down until the boot, which may take hours. */
-    if (evidence->boots &&
-        kmr_ctl_plan_find(evidence->plan, KMR_CTL_STOPS, NULL)) {
-        find_upsets(evidence, &stage, &anyway);
-        stage = (struct stage){ .cib = stage.settled };
-    }
-    KMR_INFO_EACH(boot, evidence->boots) {
-        TRY(apply_boot(evidence, stage.cib, boot));
+    if (kmr_ctl_plan_find(evidence->plan, KMR_CTL_BOOT, NULL)) {
+        /* What a stop takes along is down until the boot, maybe for hours. */
+        if (kmr_ctl_plan_find(evidence->plan, KMR_CTL_STOPS, NULL)) {
+            advance(evidence, &stage, &anyway);
+        }
+        /* kemarid gives a node its score once the instance has started. */
+        TRY(enable_boots(evidence, stage.cib));
+        advance(evidence, &stage, &anyway);
+        score_boots(evidence, stage.cib);
     }
     find_upsets(evidence, &stage, &anyway);
     if (!evidence->unscheduled) {

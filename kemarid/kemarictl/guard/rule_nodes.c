@@ -4,6 +4,7 @@
 
 #include "kemarictl/guard/judge.h"
 #include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/nodes.h"
 
 static bool is_needed(const struct kmr_ctl_plan *plan, const char *node)
 {
@@ -24,10 +25,7 @@ void kmr_ctl_rule_nodes(const struct kmr_ctl_evidence *evidence,
     const struct kmr_ctl_cluster *cluster = evidence->cluster;
 
     /* The CIB also has the nodes that have failed. */
-    KMR_XML_EACH(name, cluster->config,
-                 "nodes/node[not(@type='remote')]/@uname") {
-        const char *node = kmr_ctl_xml_str(name, ".");
-
+    KMR_INFO_EACH(node, kmr_ctl_nodes_all(cluster->config)) {
         if (is_needed(evidence->plan, node) &&
             !kmr_info_contains(cluster->status->nodes, node)) {
             KMR_CTL_REMARK(ruling, .err = -EHOSTUNREACH,
