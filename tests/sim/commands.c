@@ -10,7 +10,8 @@
  *   out: ["exit", STATUS, OUTPUT]
  *
  * The further command `declare VM EFFECTS` has the given plan. It stands for
- * the commands that need images or libvirt to make theirs.
+ * the commands that need images or libvirt to make theirs. Unless it is a dry
+ * run, it then tries the steps that follow as further operands.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -23,8 +24,11 @@
 #include "kemarictl/guard/judge.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/client.h"
 
 #define OUTPUT_MAX 65536
+#define TIMEOUT_MS 1000
 
 static FILE *requests;
 static const char *without = "";
@@ -233,17 +237,45 @@ static kmr_err check(struct kmr_ctl_operation *op)
     return 0;
 }
 
-static kmr_err refuse(struct kmr_ctl_operation *)
+/* There is no Corosync for a lock. */
+static kmr_err parse(struct kmr_ctl_operation *op)
 {
-    return kmr_ctl_fail(-ENOTSUP, "only the model applies a plan");
+    if (!op->dry_run) {
+        op->locking = KMR_CTL_LOCK_NONE;
+    }
+    return 0;
+}
+
+static kmr_err take_step(struct kmr_ctl_vm *vm, const char *step)
+{
+    if (g_str_equal(step, "enable") || g_str_equal(step, "disable")) {
+        return kmr_ctl_vm_enable(vm, g_str_equal(step, "enable"));
+    }
+    if (g_str_equal(step, "virsh")) {
+        return kmr_ctl_program_virsh(KMR_ARGV("destroy", "--domain=1"), NULL,
+                                     TIMEOUT_MS, NULL);
+    }
+    return kmr_ctl_client_call(KMR_ARGV(step, vm->name,
+                                        KMR_CTL_ACCEPT_DATA_LOSS),
+                               TIMEOUT_MS, NULL);
+}
+
+static kmr_err run(struct kmr_ctl_operation *op)
+{
+    for (int i = 2; i < op->args->operand_count; i++) {
+        TRY(take_step(&op->vm, op->args->operands[i]));
+    }
+    return 0;
 }
 
 KMR_CTL_COMMAND(declare) = {
     .name = "declare",
-    .operands = "VM EFFECTS",
+    .operands = "VM EFFECTS [STEP...]",
     .summary = "Have the guard judge any plan",
     .destructive = true,
     .state_size = sizeof(json_t *),
+    .declares = true,
+    .parse = parse,
     .check = check,
-    .run = refuse,
+    .run = run,
 };

@@ -6,6 +6,7 @@ import functools
 import json
 import os
 import subprocess
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -50,11 +51,16 @@ class Outcome:
 
 
 class Driver(contextlib.ExitStack):
-    """`without` names a rule that the guard then lacks."""
+    """`without` names a rule that the guard then lacks.
+
+    `observe` gets the name of each request to kemarid, and of each program that
+    would change something. Neither has any effect on the World.
+    """
 
     def __init__(self, without: str = "") -> None:
         super().__init__()
         self.without = without
+        self.observe: Callable[[str], object] = lambda name: None
         self.tools: dict[tuple[str, ...], Tool] = {}
         self.process = self.enter_context(subprocess.Popen(
             [program("tests/sim/commands")], stdin=subprocess.PIPE,
@@ -64,9 +70,13 @@ class Driver(contextlib.ExitStack):
 
     def run(self, world: World, argv: list[str], text: str | None) -> Reply:
         command = tuple(argv[argv.index("--") + 1:])
-        if command[0] == "cibadmin":
-            assert "--query" in command, f"a dry run writes: {command}"
+        if command[0] == "cibadmin" and "--query" in command:
             return 0, world.cib(), ""
+        if command[0] == "sh":
+            return 0, "<diff/>", ""  # crm_diff
+        if command[0] in ("cibadmin", "virsh"):
+            self.observe(command[0])
+            return 0, "", ""
         if command[0] not in ("crm_mon", "crm_simulate"):
             return 1, "", "this is not simulated"
         path = command[-1] if "--save-output" in command else None
@@ -91,16 +101,17 @@ class Driver(contextlib.ExitStack):
 
     def ask(self, world: World, verb: str, *arguments: str) -> Reply:
         """This kemarid refuses nothing, so that all depends on the guard."""
+        self.observe(verb)
         if verb == "task":
             return self.task(world, json.loads(arguments[0]))
-        if verb in ("discard", "force-boot"):
+        if verb in ("discard", "force-boot") and len(arguments) == 1:
             return 2, "", "kemarid's preview"
         return 0, json.dumps(world.status() if verb == "status" else {}), ""
 
-    def dry_run(self, world: World, arguments: list[str]) -> Outcome:
+    def command(self, world: World, *arguments: str) -> Outcome:
         assert self.process.stdout
         outcome = Outcome()
-        reply: object = {"argv": ["kemarictl", *arguments, "--dry-run"],
+        reply: object = {"argv": ["kemarictl", *arguments],
                          "without": self.without}
         while True:
             if reply:

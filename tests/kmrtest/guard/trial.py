@@ -224,7 +224,7 @@ def run(seed: int, driver: Driver) -> Iterator[Result]:
     world = settled_world(rng, driver)
     for _ in range(COMMANDS_PER_WORLD):
         case = random_case(rng, world)
-        outcome = driver.dry_run(world, case.arguments)
+        outcome = driver.command(world, *case.arguments, "--dry-run")
         if outcome.status != 0 or not outcome.effects:
             yield Result(case.label, False)
             continue

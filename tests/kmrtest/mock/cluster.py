@@ -195,6 +195,32 @@ class Cluster:
             "<template id='kemari-operation-vm0' class='ocf' "
             f"provider='kemari' type='vm' description='{record}'/>")
 
+    def enter_mismatch(self) -> None:
+        self.kemarid.pairs["vm0"]["verify"] = {
+            "mismatch": "the replicas differ in 64 KiB"}
+
+    def enter_deleted_image(self) -> None:
+        self.kemarid.pairs["vm0"]["deleted_image"] = f"{IMAGES}/vm0.img"
+
+    def enter_redefined(self) -> None:
+        self.kemarid.pairs["vm0"]["redefined_disks"] = [{
+            "disk": "vda", "current": "/srv/vm0.img",
+            "defined": f"{IMAGES}/vm0.img"}]
+
+    def enter_data_offline(self) -> None:
+        """The only current replica of vm0 is on node3."""
+        self.enter_node3_off()
+        self.kemarid.pairs["vm0"]["replicated_disks"] = {"current": ["node3"]}
+
+    def enter_apart(self) -> None:
+        """vm1 may not run where vm0 does, and the agent has kept it running."""
+        self.kemarid.pairs["vm1"] = {"state": "degraded", "primary": {
+            "node": NODES[0], "instance": "kept", "run_state": "running"}}
+        run("cibadmin", "--create", "--scope=constraints", "--xml-text",
+            "<rsc_colocation id='apart' score='-INFINITY' rsc='vm1-clone' "
+            "rsc-role='Promoted' with-rsc='vm0-clone' "
+            "with-rsc-role='Promoted'/>")
+
     def enter_dependent(self) -> None:
         run("cibadmin", "--create", "--scope=constraints", "--xml-text",
             "<rsc_order id='after' first='vm0-clone' first-action='promote' "
