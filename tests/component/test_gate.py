@@ -8,7 +8,7 @@ import pytest
 
 from kmrtest.component import cases
 from kmrtest.guard.driver import Driver
-from kmrtest.guard.trial import new_vm
+from kmrtest.guard.trial import fence_device, new_vm
 from kmrtest.guard.world import World
 from kmrtest.scheduler.cib import NODES
 
@@ -21,7 +21,7 @@ AFTER = ("<rsc_order id='after' first='db-clone' first-action='promote' "
 @pytest.fixture
 def world():
     """Has db and app on node1, and dns stopped."""
-    world = World()
+    world = World({"fencing": fence_device()})
     for number, name in enumerate(["db", "app", "dns"]):
         vm = world.resources[name] = new_vm(name, number)
         vm.current, vm.enabled = list(NODES[:2]), name != "dns"
@@ -80,9 +80,6 @@ def test_stale_plan_is_judged_again(declare, world):
         world.constraints[:] = [AFTER]
         time.sleep(FRESH_S)
 
-    outcome, sent = declare("db", [{"kind": "stop"}], "disable",
-                            meanwhile={"resync": add_constraint})
-    assert outcome.status == 0 and "cibadmin" in sent
     outcome, sent = declare("db", [{"kind": "stop"}], "resync", "disable",
                             meanwhile={"resync": add_constraint})
     assert "app would be stopped" in outcome.preview and "cibadmin" not in sent

@@ -3,9 +3,9 @@
 #include "kemarictl/guard/boot_hosts.h"
 
 #include <errno.h>
+#include <net/if.h>
 #include <unistd.h>
 
-#include "hypervisor/bridge.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/nodes.h"
@@ -14,8 +14,10 @@
 
 /* ---- The files ---- */
 
-#define PATHS(X, OPTIONAL) X(paths, TEXTS)
-KMR_CTL_TASK(missing_files, PATHS, PATHS, .name = "missing-files",
+#define NAMES(X, OPTIONAL) \
+    X(paths, TEXTS)        \
+    X(links, TEXTS)
+KMR_CTL_TASK(missing_files, NAMES, NAMES, .name = "missing-files",
              .since = KMR_CTL_SINCE_0_4);
 
 static kmr_err missing_files_run(const struct missing_files_request *request,
@@ -24,6 +26,11 @@ static kmr_err missing_files_run(const struct missing_files_request *request,
     KMR_INFO_EACH(path, request->paths) {
         if (access(path, F_OK) != 0 && errno == ENOENT) {
             KMR_CTL_APPEND(reply->paths, path);
+        }
+    }
+    KMR_INFO_EACH(link, request->links) {
+        if (if_nametoindex(link) == 0) {
+            KMR_CTL_APPEND(reply->links, link);
         }
     }
     return 0;
@@ -52,24 +59,34 @@ static const char **list_files(const struct kmr_ctl_domain *domain,
                  "os/dtb | devices/*/rom/@file") {
         KMR_CTL_APPEND(paths, kmr_ctl_xml_str(file, "."));
     }
-    KMR_XML_EACH(link, domain->root,
-                 "devices/interface[@type='bridge']/source/@bridge | "
-                 "devices/interface[@type='direct']/source/@dev") {
-        KMR_CTL_APPEND(paths, kmr_ctl_text(KMR_SYS_NET "/%s",
-                                           kmr_ctl_xml_str(link, ".")));
-    }
     return paths;
 }
 
-static const char *describe_lack(const char *vm, const char *path)
+static const char **list_links(const struct kmr_ctl_domain *domain)
 {
-    if (g_str_has_prefix(path, KMR_SYS_NET "/")) {
-        return kmr_ctl_text("it has no network device %s; create it",
-                            path + strlen(KMR_SYS_NET "/"));
+    const char **links = NULL;
+
+    KMR_XML_EACH(link, domain->root,
+                 "devices/interface[@type='bridge']/source/@bridge | "
+                 "devices/interface[@type='direct']/source/@dev") {
+        KMR_CTL_APPEND(links, kmr_ctl_xml_str(link, "."));
     }
-    return kmr_ctl_text("it lacks %s; put that there, or run: kemarictl "
-                        "provision %s",
-                        path, vm);
+    return links;
+}
+
+static const char *describe_lack(const char *vm,
+                                 const struct missing_files_reply *missing)
+{
+    if (kmr_info_count(missing->paths) > 0) {
+        return kmr_ctl_text("it lacks %s; put that there, or copy a read-only "
+                            "file with: kemarictl provision %s",
+                            missing->paths[0], vm);
+    }
+    if (kmr_info_count(missing->links) > 0) {
+        return kmr_ctl_text("it has no network device %s; create it",
+                            missing->links[0]);
+    }
+    return NULL;
 }
 
 /* A node that does not answer gets the benefit of the doubt. */
@@ -78,17 +95,16 @@ static void ask_for_files(struct kmr_ctl_boot *boot)
     const char **nodes = kmr_ctl_boot_hosts_able(boot);
     struct missing_files_request request = {
         .paths = list_files(boot->domain, !boot->effect->node),
+        .links = list_links(boot->domain),
     };
     struct missing_files_answer **answers = NULL;
 
-    if (nodes && request.paths) {
+    if (request.paths || request.links) {
         QUIETLY(KMR_CTL_CALL_EACH(missing_files, nodes, &request, &answers));
     }
     KMR_INFO_EACH(answer, answers) {
-        if (kmr_info_count(answer->reply.paths) > 0) {
-            KMR_INFO_FIND(boot->hosts, node, answer->node)->obstacle =
-                describe_lack(boot->effect->vm, answer->reply.paths[0]);
-        }
+        KMR_INFO_FIND(boot->hosts, node, answer->node)->obstacle =
+            describe_lack(boot->effect->vm, &answer->reply);
     }
 }
 

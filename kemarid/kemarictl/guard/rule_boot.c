@@ -10,15 +10,20 @@
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/pair_status.h"
 
+static const char *advise_on_data(const char *reason, const char *vm)
+{
+    return kmr_ctl_text("%s; bring such a node back; if that data is "
+                        "permanently lost, run: kemarictl force-boot %s",
+                        reason, vm);
+}
+
 /* kemarid waits for a person, and says for what (core/wait_kind.h). */
 static const char *explain_wait(const struct kmr_info_pair *pair)
 {
     const char *reason = kmr_ctl_pair_status_reason(pair);
 
     if (g_str_equal(pair->waits_for, "data")) {
-        return kmr_ctl_text("%s; bring such a node back; if that data is "
-                            "permanently lost, run: kemarictl force-boot %s",
-                            reason, pair->name);
+        return advise_on_data(reason, pair->name);
     }
     if (g_str_equal(pair->waits_for, "choice")) {
         return kmr_ctl_text("%s; if the VM runs nowhere, run on the node with "
@@ -70,11 +75,30 @@ static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
     return NULL;
 }
 
-static const char *list_hosts(const struct kmr_ctl_boot *boot)
+static bool is_data_offline(const struct kmr_ctl_evidence *evidence,
+                            const char *vm)
 {
-    const char *text = "no host is ready for it; see: kemarictl status";
+    auto current =
+        kmr_ctl_evidence_pair(evidence, vm)->replicated_disks.current;
 
-    text = kmr_ctl_text("%s %s", text, boot->effect->vm);
+    KMR_INFO_EACH(node, current) {
+        if (kmr_info_contains(evidence->cluster->status->nodes, node)) {
+            return false;
+        }
+    }
+    return kmr_info_count(current) > 0;
+}
+
+static const char *list_hosts(const struct kmr_ctl_evidence *evidence,
+                              const struct kmr_ctl_boot *boot)
+{
+    const char *vm = boot->effect->vm;
+    const char *text =
+        !boot->effect->node && is_data_offline(evidence, vm)
+            ? advise_on_data("each node with its current data is offline", vm)
+            : kmr_ctl_text("no host is ready for it; see: kemarictl status %s",
+                           vm);
+
     KMR_INFO_EACH(host, boot->hosts) {
         text = kmr_ctl_text("%s\n  %s: %s", text, host->node, host->obstacle);
     }
@@ -113,7 +137,7 @@ static const char *find_obstacle(const struct kmr_ctl_evidence *evidence,
         return boot->obstacle;
     }
     if (!kmr_ctl_boot_hosts_able(boot)) {
-        return list_hosts(boot);
+        return list_hosts(evidence, boot);
     }
     return find_scheduler_obstacle(boot);
 }

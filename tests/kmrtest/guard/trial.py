@@ -28,6 +28,10 @@ def new_vm(name: str, number: int) -> Vm:
               image=f"/images/{name}", mac=f"52:54:00:00:00:{number:02}")
 
 
+def fence_device() -> Resource:
+    return Resource("fencing", "class='stonith' type='fence_dummy'")
+
+
 # ---- The cluster ----
 
 def random_vm(rng: random.Random, world: World, name: str) -> Vm:
@@ -82,8 +86,7 @@ def random_world(rng: random.Random) -> World:
         world.online.remove(rng.choice(NODES))
     if rng.random() < 0.1:
         world.drained.add(rng.choice(world.online))
-    resources = [Resource("fencing", "class='stonith' type='fence_dummy'"),
-                 *(random_vm(rng, world, name) for name in VMS)]
+    resources = [fence_device(), *(random_vm(rng, world, name) for name in VMS)]
     if rng.random() < 0.4:
         resources.append(Resource("ip", HEARTBEAT.format("IPaddr2")))
     if rng.random() < 0.5:
