@@ -1,87 +1,101 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Rewrites the tables of docs/preconditions.md from the table of conditions.
+"""Rewrites the tables of docs/preconditions.md from the doctor's rows.
 
 With --check, it changes nothing, and fails if the page is out of date.
+It also refuses a row that would advise a command past the guard.
 """
 
 import re
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[2]
 PAGE = TOP / "docs/preconditions.md"
-SOURCES = [TOP / "kemarid/kemarictl/doctor" / name
-           for name in ("condition_table.c", "precondition_table.c")]
+DOCTOR = TOP / "kemarid/kemarictl/doctor"
 
-# Each heading of the page has the rows of these sections of the sources.
-INCIDENTS = {"This node": ["This node"],
-             "Causes": ["Causes"],
-             "A guest": ["The plights of a guest", "Risks", "Remarks"]}
-REFUSING = {"The cluster": ["SBD's watchdog", "Fence devices",
-                            "Pacemaker's properties, and the quorum"],
-            "Each node": ["Each node"]}
-EXCLUDING = {"A host for the next standby": ["What keeps a QEMU off a host"]}
+# Each heading of the page has the rows of these files rows_NAME.c.
+HEADINGS = {
+    "This node": ["local"],
+    "A guest": ["guest", "protection", "remarks"],
+    "Causes": ["operations", "data", "boot", "waits"],
+    "The cluster": ["sbd", "fencing", "pacemaker", "quorum"],
+    "Each node": ["peers", "nodes"],
+    "A host for the next standby": ["hosts", "next_host"],
+    "On each node": ["services", "resources", "system", "mtu"],
+    "On each host": ["hypervisor", "storage", "network"],
+    "Between the nodes": ["reports"]}
 
-SECTION = re.compile(r"/\* ---- (.*) ---- \*/")
-ROW = re.compile(r"^    /\*(.*?)\*/\n    \{\n(.*?)^    \},", re.M | re.S)
+ROW = re.compile(r"^    /\*((?:(?!\*/).)*)\*/\n    \{\n(.*?)^    \},",
+                 re.M | re.S)
 VERDICTS = {"REMARK": "ok", "ADVICE": "ok", "ERROR": "warning"}
 OCCASIONS = {"ANY_BOOT": "Boots", "NEW_VM": "New VMs", "ADOPT": "`adopt`",
              "DEFINE": "`define`", "FIRST_START": "`start`",
              "START": "`start`"}
+# A row has these as its `advice`, and never in its texts.
+GUARDED = re.compile(r"kemarictl (start|stop|reboot|reset|discard|force-\w+|"
+                     r"handover|rebalance)(?![`\w-])|pcs constraint delete|"
+                     r"pcs stonith confirm")
 
 Row = dict[str, str]
 
 
-def rows(text: str) -> Iterator[Row]:
+def rows(name: str) -> list[Row]:
+    source = DOCTOR / f"rows_{name}.c"
+    text = source.read_text(encoding="utf-8")
+    found = []
     for comment, body in ROW.findall(text):
-        row = dict(re.findall(r"\.(\w+) = (.*?),\n", body, re.S))
+        row = dict(re.findall(r"\.(\w+) =\s+(.*?),\n", body, re.S))
         row["id"] = row["id"].strip('"')
         row["severity"] = row["severity"].rpartition("_")[2]
         row["meaning"] = " ".join(re.sub(r"\n +\*", "", comment).split())
-        yield row
-
-
-def sections() -> dict[str, list[Row]]:
-    found = {}
-    for source in SOURCES:
-        text = source.read_text(encoding="utf-8")
-        _, *parts = SECTION.split(text)
-        own = {name: list(rows(part))
-               for name, part in zip(parts[::2], parts[1::2])}
-        if sum(map(len, own.values())) != text.count(".id = "):
-            sys.exit(f"{source}: a row has no comment")
-        found.update(own)
+        found.append(row)
+    if len(found) != text.count(".id = "):
+        sys.exit(f"{source}: a row has no comment")
+    if command := GUARDED.search(re.sub(r'"\s+"', "", text)):
+        sys.exit(f"{source}: `{command[0]}` needs an advice of advice.h")
+    for choice in re.findall(r"\.row =([^,;]*)[,;]", text):
+        for other in re.findall(r'"(.*?)"', choice):
+            if other not in [row["id"] for row in found]:
+                sys.exit(f"{source}: there is no row {other}")
     return found
 
 
-def cells(heading: str, row: Row) -> list[str]:
-    name, meaning, severity = f"`{row['id']}`", row["meaning"], row["severity"]
-    if heading in REFUSING:
-        words = re.findall(r"(?:KMR_CTL_OCCASION_)?(\w+)",
-                           row.get("refuses", ""))
-        return [name, meaning + "†" * (severity == "ADVICE"),
-                ", ".join(dict.fromkeys(OCCASIONS[word] for word in words))]
-    if heading in EXCLUDING or heading == "Causes":
-        return [name, meaning]
-    return [name, VERDICTS.get(severity, severity.lower()), meaning]
+def cell(column: str, row: Row) -> str:
+    severity = row["severity"]
+    if column == "Identifier":
+        return f"`{row['id']}`"
+    if column == "Verdict":
+        return VERDICTS.get(severity, severity.lower())
+    if column == "Severity":
+        return "ok" if severity == "REMARK" else severity.lower()
+    if column == "Refuses":
+        words = re.findall(r"KMR_CTL_OCCASION_(\w+)", row.get("refuses", ""))
+        return ", ".join(dict.fromkeys(OCCASIONS[word] for word in words))
+    return row["meaning"]
+
+
+def line(columns: list[str], row: Row) -> str:
+    if "Refuses" in columns and row["severity"] == "ADVICE":
+        row = row | {"meaning": row["meaning"] + "†"}
+    text = " | ".join(cell(column, row) for column in columns)
+    return f"| {text} |\n".replace("|  |", "| |")
 
 
 def generate(page: str) -> str:
-    found = sections()
-    for heading, names in (INCIDENTS | REFUSING | EXCLUDING).items():
-        table = "".join(
-            "| " + " | ".join(cells(heading, row)) + " |\n"
-            for name in names for row in found.pop(name))
-        old = re.search(rf"^#+ {heading}\n.*?^\|---.*?\n((?:\|[^\n]*\n)*)",
-                        page, re.M | re.S)
+    order = re.findall(r"kmr_ctl_rows_(\w+)",
+                       (DOCTOR / "order.c").read_text(encoding="utf-8"))
+    listed = [name for names in HEADINGS.values() for name in names]
+    if sorted(order) != sorted(listed):
+        sys.exit(f"{PAGE}: the headings do not have the lists of order.c")
+    for heading, names in HEADINGS.items():
+        old = re.search(rf"^#+ {heading}\n.*?^\| ([^\n]*) \|\n\|---.*?\n"
+                        r"((?:\|[^\n]*\n)*)", page, re.M | re.S)
         if not old:
             sys.exit(f"{PAGE}: no table below {heading}")
-        page = (page[:old.start(1)] + table.replace("|  |", "| |")
-                + page[old.end(1):])
-    if found:
-        sys.exit(f"{PAGE}: no heading for {', '.join(found)}")
+        table = "".join(line(old[1].split(" | "), row)
+                        for name in names for row in rows(name))
+        page = page[:old.start(2)] + table + page[old.end(2):]
     return page
 
 

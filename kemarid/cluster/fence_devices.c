@@ -252,7 +252,8 @@ static GPtrArray *list_ways(const xmlNode *config, const char *target)
 }
 
 static bool way_covers(const xmlNode *config, const char *way,
-                       const char *target, kmr_fence_devices_filter *works)
+                       const char *target, kmr_fence_devices_filter *works,
+                       const void *data)
 {
     g_auto(GStrv) ids = g_strsplit(way, ",", -1);
     bool suffices = false;
@@ -260,7 +261,8 @@ static bool way_covers(const xmlNode *config, const char *way,
     for (char **id = ids; *id; id++) {
         const xmlNode *device = find_by(config, DEVICES, "@id", *id);
 
-        if (!device || !reaches(device, target) || (works && !works(*id))) {
+        if (!device || !reaches(device, target) ||
+            (works && !works(*id, data))) {
             return false;
         }
         suffices |= !has_agent(device, auxiliary_agents);
@@ -269,12 +271,12 @@ static bool way_covers(const xmlNode *config, const char *way,
 }
 
 bool kmr_fence_devices_cover(const xmlNode *config, const char *target,
-                             kmr_fence_devices_filter *works)
+                             kmr_fence_devices_filter *works, const void *data)
 {
     g_autoptr(GPtrArray) ways = list_ways(config, target);
 
     for (unsigned i = 0; i < ways->len; i++) {
-        if (way_covers(config, ways->pdata[i], target, works)) {
+        if (way_covers(config, ways->pdata[i], target, works, data)) {
             return true;
         }
     }

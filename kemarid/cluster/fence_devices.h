@@ -11,14 +11,15 @@
 #include <libxml/tree.h>
 
 /* Returns true if the device with this ID may be relied on. */
-typedef bool kmr_fence_devices_filter(const char *id);
+typedef bool kmr_fence_devices_filter(const char *id, const void *data);
 
 /*
  * Returns true if the enabled devices can fence `target` after it has died. The
- * optional `works` excludes further devices. SBD's watchdog does not count.
+ * optional `works`, which gets `data`, excludes further devices. SBD's watchdog
+ * does not count.
  */
 bool kmr_fence_devices_cover(const xmlNode *config, const char *target,
-                             kmr_fence_devices_filter *works);
+                             kmr_fence_devices_filter *works, const void *data);
 
 /* Returns true unless a fence_watchdog device leaves `target` out. */
 bool kmr_fence_devices_allow_watchdog(const xmlNode *config,

@@ -141,7 +141,7 @@
     X(boot_ended_mono_us, INT)      \
     X(boot_failure, TEXT)
 
-/* A condition of a VM, a host or the cluster; see condition_table.c. */
+/* A condition of a VM, a host or the cluster; see doctor/condition.h. */
 #define KMR_INFO_UNMET(X, OPTIONAL) \
     X(id, TEXT)                     \
     X(severity, TEXT)               \

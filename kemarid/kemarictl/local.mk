@@ -142,32 +142,44 @@ kemarictl_SOURCES = \
 	%D%/guard/rule_boot.c %D%/guard/rule_bystanders.c \
 	%D%/guard/rule_data.c %D%/guard/rule_move.c \
 	%D%/guard/rule_nodes.c %D%/guard/rule_unique.c %D%/guard/unique.h \
+	%D%/doctor/advice.c %D%/doctor/advice.h \
 	%D%/doctor/bond.c %D%/doctor/bond.h \
 	%D%/doctor/condition.c %D%/doctor/condition.h \
-	%D%/doctor/condition_table.c %D%/doctor/condition_table.h \
 	%D%/doctor/critical_nodes.c %D%/doctor/critical_nodes.h \
-	%D%/doctor/diagnosis.c %D%/doctor/diagnosis.h \
 	%D%/doctor/doctor.c \
-	%D%/doctor/doctor_conditions.c %D%/doctor/doctor_conditions.h \
-	%D%/doctor/doctor_install.c %D%/doctor/doctor_install.h \
-	%D%/doctor/doctor_memory.c %D%/doctor/doctor_memory.h \
-	%D%/doctor/doctor_network.c %D%/doctor/doctor_network.h \
-	%D%/doctor/doctor_node.c %D%/doctor/doctor_node.h \
-	%D%/doctor/doctor_quorum.c %D%/doctor/doctor_quorum.h \
-	%D%/doctor/doctor_resources.c %D%/doctor/doctor_resources.h \
-	%D%/doctor/doctor_storage.c %D%/doctor/doctor_storage.h \
 	%D%/doctor/facts.c %D%/doctor/facts.h \
 	%D%/doctor/host_loss.c %D%/doctor/host_loss.h \
-	%D%/doctor/needs_boot.c %D%/doctor/needs_boot.h \
-	%D%/doctor/needs_cluster.c %D%/doctor/needs_cluster.h \
-	%D%/doctor/needs_fencing.c %D%/doctor/needs_fencing.h \
-	%D%/doctor/needs_guest.c %D%/doctor/needs_guest.h \
-	%D%/doctor/needs_hosts.c %D%/doctor/needs_hosts.h \
-	%D%/doctor/needs_standby.c %D%/doctor/needs_standby.h \
-	%D%/doctor/needs_wait.c %D%/doctor/needs_wait.h \
+	%D%/doctor/order.c %D%/doctor/order.h \
+	%D%/doctor/ports.c %D%/doctor/ports.h \
 	%D%/doctor/precondition.c %D%/doctor/precondition.h \
-	%D%/doctor/precondition_table.c %D%/doctor/precondition_table.h \
+	%D%/doctor/property.c %D%/doctor/property.h \
+	%D%/doctor/report.c %D%/doctor/report.h \
 	%D%/doctor/root_cause.c %D%/doctor/root_cause.h \
+	%D%/doctor/rows.h \
+	%D%/doctor/rows_boot.c \
+	%D%/doctor/rows_data.c \
+	%D%/doctor/rows_fencing.c \
+	%D%/doctor/rows_guest.c \
+	%D%/doctor/rows_hosts.c \
+	%D%/doctor/rows_hypervisor.c \
+	%D%/doctor/rows_local.c \
+	%D%/doctor/rows_mtu.c \
+	%D%/doctor/rows_network.c \
+	%D%/doctor/rows_next_host.c \
+	%D%/doctor/rows_nodes.c \
+	%D%/doctor/rows_operations.c \
+	%D%/doctor/rows_pacemaker.c \
+	%D%/doctor/rows_peers.c \
+	%D%/doctor/rows_protection.c \
+	%D%/doctor/rows_quorum.c \
+	%D%/doctor/rows_remarks.c \
+	%D%/doctor/rows_reports.c \
+	%D%/doctor/rows_resources.c \
+	%D%/doctor/rows_sbd.c \
+	%D%/doctor/rows_services.c \
+	%D%/doctor/rows_storage.c \
+	%D%/doctor/rows_system.c \
+	%D%/doctor/rows_waits.c \
 	%D%/doctor/survey.c %D%/doctor/survey.h \
 	%D%/estimate/cost_model.c %D%/estimate/cost_model.h \
 	%D%/estimate/dialogs.c %D%/estimate/dialogs.h \

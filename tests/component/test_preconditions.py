@@ -119,20 +119,6 @@ def test_throttling_is_explained(cluster, exceeded, limit, cause, action):
     assert re.search(f"40 %.*{cause}.*the limit is a {limit}", row["cause"])
 
 
-@cases("reason",
-       primary="the standby has an old emulator: install that of Kemari 0.3",
-       standby="the peer speaks versions 28 to 28 of the protocol, not 26")
-def test_old_emulator_is_named(cluster, reason):
-    cluster()
-    run("crm_resource", "--resource=vm0-clone", "--meta",
-        "--set-parameter=promotable", "--parameter-value=true")
-    set_status(state="unprotected", standby=None,
-               reason=f"standby on node2: {reason}")
-    row = first_condition()
-    assert (row["id"], row["verdict"]) == ("standby-emulator-old", "warning")
-    assert row["action"] == "install the emulator of Kemari 0.3 on node2"
-
-
 def test_other_users_of_memory_are_named(cluster):
     cluster()
     run("crm_resource", "--resource=vm0-clone", "--meta",

@@ -4,13 +4,11 @@
 
 #include <net/if.h>
 
-#include <glib.h>
-
 #include "cluster/links.h"
 #include "cluster/udp_channel.h"
 #include "common/file.h"
 #include "hypervisor/bridge.h"
-#include "kemarictl/util/json.h"
+#include "kemarictl/vm/task.h"
 
 /*
  * A copper port may keep its carrier for so long (IEEE 802.3, clause 40,
@@ -29,10 +27,10 @@ static unsigned option(const char *bond, const char *name)
 }
 
 /* Returns 0 if the bond does not monitor its links. */
-static json_int_t pause_ms(const char *bond)
+static long long pause_ms(const char *bond)
 {
-    json_int_t miimon_ms = option(bond, "miimon");
-    json_int_t missed = option(bond, "arp_missed_max");
+    long long miimon_ms = option(bond, "miimon");
+    long long missed = option(bond, "arp_missed_max");
 
     if (miimon_ms != 0) {
         return CARRIER_MS + miimon_ms + option(bond, "downdelay");
@@ -42,34 +40,35 @@ static json_int_t pause_ms(const char *bond)
 }
 
 /*
- * Returns the bonds at and below the interface of `address`, as the keys of a
- * new object. A bond with one port has nothing to fail over to.
+ * Lists the bonds at and below the interface of `address`. A bond with one port
+ * has nothing to fail over to.
  */
-static json_t *find_bonds(const char *address)
+static const char **find_bonds(const char *address)
 {
-    g_autoptr(GPtrArray) devices = g_ptr_array_new_with_free_func(g_free);
-    json_t *bonds = json_object();
+    const char **devices = NULL, **bonds = NULL;
     char top[IF_NAMESIZE];
 
     if (g_hostname_is_ip_address(address) &&
         kmr_links_find_interface(address, top)) {
         /* An address can have a label, such as "bond0:1". */
-        g_ptr_array_add(devices, g_strndup(top, strcspn(top, ":")));
+        KMR_CTL_APPEND(devices,
+                       kmr_ctl_text("%.*s", (int)strcspn(top, ":"), top));
     }
     /* The kernel allows no cycle in a stack of devices. */
-    for (unsigned i = 0; i < devices->len; i++) {
-        const char *device = devices->pdata[i];
-        g_auto(GStrv) files = kmr_file_list(KMR_SYS_NET "/%s", device);
-        unsigned before = devices->len;
+    for (size_t i = 0; devices && devices[i]; i++) {
+        g_auto(GStrv) files = kmr_file_list(KMR_SYS_NET "/%s", devices[i]);
+        unsigned ports = 0;
 
-        for (char **file = files; *file; file++) {
-            if (g_str_has_prefix(*file, LOWER)) {
-                g_ptr_array_add(devices, g_strdup(*file + strlen(LOWER)));
+        KMR_INFO_EACH(file, files) {
+            if (g_str_has_prefix(file, LOWER)) {
+                KMR_CTL_APPEND(devices,
+                               kmr_ctl_text("%s", file + strlen(LOWER)));
+                ports++;
             }
         }
         if (g_strv_contains((const char *const *)files, "bonding") &&
-            devices->len - before > 1) {
-            json_object_set_new(bonds, device, json_true());
+            ports > 1) {
+            KMR_CTL_APPEND(bonds, devices[i]);
         }
     }
     return bonds;
@@ -78,63 +77,45 @@ static json_t *find_bonds(const char *address)
 static bool carries_heartbeats(const char *bond, char **links)
 {
     for (unsigned i = 0; i < KMR_UDP_CHANNEL_LINKS && links[i]; i++) {
-        json_auto_t *bonds = find_bonds(links[i]);
-
-        if (!json_object_get(bonds, bond)) {
+        if (!kmr_info_contains(find_bonds(links[i]), bond)) {
             return false;
         }
     }
     return true;
 }
 
-json_t *kmr_ctl_bond_find_common(const char *links)
+static void note_unmonitored(struct kmr_info_survey *survey, const char *bond)
 {
-    g_auto(GStrv) addresses = kmr_links_split(links);
-    json_auto_t *bonds = addresses[0] ? find_bonds(addresses[0]) : NULL;
-    const json_t *value;
-    const char *bond;
-
-    json_object_foreach(bonds, bond, value) {
-        if (pause_ms(bond) > 0 && carries_heartbeats(bond, addresses)) {
-            return json_pack("{s:s, s:I}", "name", bond, "pause_ms",
-                             pause_ms(bond));
-        }
+    if (pause_ms(bond) == 0 &&
+        !kmr_info_contains(survey->unmonitored_bonds, bond)) {
+        KMR_CTL_APPEND(survey->unmonitored_bonds, bond);
     }
-    return json_object();
 }
 
-json_int_t kmr_ctl_bond_longest_pause_ms(const char *addresses)
+void kmr_ctl_bond_inspect(const char *links, const char *streams,
+                          struct kmr_info_survey *survey)
 {
-    g_auto(GStrv) list = kmr_links_split(addresses);
-    json_int_t longest_ms = 0;
+    g_auto(GStrv) link_list = kmr_links_split(links);
+    g_auto(GStrv) stream_list = kmr_links_split(streams);
 
-    for (char **address = list; *address; address++) {
-        json_auto_t *bonds = find_bonds(*address);
-        const json_t *value;
-        const char *bond;
-
-        json_object_foreach(bonds, bond, value) {
-            longest_ms = MAX(longest_ms, pause_ms(bond));
-        }
-    }
-    return longest_ms;
-}
-
-void kmr_ctl_bond_list_unmonitored(const char *addresses, json_t *names)
-{
-    g_auto(GStrv) list = kmr_links_split(addresses);
-
-    for (char **address = list; *address; address++) {
-        json_auto_t *bonds = find_bonds(*address);
-        const json_t *value;
-        const char *bond;
-
-        json_object_foreach(bonds, bond, value) {
-            json_auto_t *name = json_string(bond);
-
-            if (pause_ms(bond) == 0 && !kmr_ctl_json_contains(names, name)) {
-                json_array_append(names, name);
+    survey->has_bond = true;
+    KMR_INFO_SET(survey, unmonitored_bonds, NULL);
+    KMR_INFO_SET(survey, stream_pause_ms, 0);
+    KMR_INFO_EACH(address, link_list) {
+        KMR_INFO_EACH(bond, find_bonds(address)) {
+            note_unmonitored(survey, bond);
+            if (!survey->bond.has_name && pause_ms(bond) > 0 &&
+                carries_heartbeats(bond, link_list)) {
+                KMR_INFO_SET(&survey->bond, name, bond);
+                KMR_INFO_SET(&survey->bond, pause_ms, pause_ms(bond));
             }
+        }
+    }
+    KMR_INFO_EACH(address, stream_list) {
+        KMR_INFO_EACH(bond, find_bonds(address)) {
+            note_unmonitored(survey, bond);
+            survey->stream_pause_ms =
+                MAX(survey->stream_pause_ms, pause_ms(bond));
         }
     }
 }

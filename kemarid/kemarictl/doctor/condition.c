@@ -1,226 +1,322 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Runs the checks of the table's rows, and fills in their texts. */
+/* Runs the check of a row, and fills in its texts. See condition.h. */
 #include "kemarictl/doctor/condition.h"
 
-#include <errno.h>
-
-#include "common/clock.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/client.h"
-#include "kemarictl/vm/pacemaker.h"
-
-#define CACHE_MS 5000u /* `watch` and `overview` evaluate again and again. */
+#include "kemarictl/vm/domain.h"
 
 static const struct {
     const char *name; /* as the doctor counts it */
-    enum kmr_ctl_verdict verdict;
+    const char *verdict;
 } severities[] = {
-    [KMR_CTL_PRECONDITION_REMARK] = { "advice", KMR_CTL_OK },
-    [KMR_CTL_PRECONDITION_ADVICE] = { "advice", KMR_CTL_OK },
-    [KMR_CTL_PRECONDITION_WARNING] = { "warning", KMR_CTL_WARNING },
-    [KMR_CTL_PRECONDITION_ERROR] = { "error", KMR_CTL_WARNING },
-    [KMR_CTL_PRECONDITION_UNKNOWN] = { "error", KMR_CTL_UNKNOWN },
-    [KMR_CTL_PRECONDITION_CRITICAL] = { "error", KMR_CTL_CRITICAL },
+    [KMR_CTL_SEVERITY_REMARK] = { "advice", "ok" },
+    [KMR_CTL_SEVERITY_ADVICE] = { "advice", "ok" },
+    [KMR_CTL_SEVERITY_WARNING] = { "warning", "warning" },
+    [KMR_CTL_SEVERITY_ERROR] = { "error", "warning" },
+    [KMR_CTL_SEVERITY_UNKNOWN] = { "error", "unknown" },
+    [KMR_CTL_SEVERITY_CRITICAL] = { "error", "critical" },
 };
-
-/* ---- The facts ---- */
-
-const xmlNode *kmr_ctl_condition_config(void)
-{
-    static struct kmr_ctl_cib cib;
-    static uint64_t expiry_ms;
-
-    if (kmr_now_ms() >= expiry_ms) {
-        kmr_ctl_cib_clear(&cib);
-        QUIETLY(kmr_ctl_cib_read(&cib));
-        expiry_ms = kmr_now_ms() + CACHE_MS;
-    }
-    return cib.config;
-}
-
-const xmlNode *kmr_ctl_condition_config_if_answering(void)
-{
-    return kmr_ctl_pacemaker_section("summary") ? kmr_ctl_condition_config()
-                                                : NULL;
-}
-
-struct kmr_ctl_facts kmr_ctl_condition_gather(
-    const xmlNode *config, const struct kmr_info_status *status,
-    const char *local, json_t *fresh)
-{
-    struct kmr_ctl_facts facts = { .config = config,
-                                   .status = status,
-                                   .pairs = status->pairs,
-                                   .local = local,
-                                   .surveys = json_object() };
-
-    KMR_INFO_EACH(member, status->members) {
-        if (json_is_object(member->survey) && member->responsive) {
-            json_object_set(facts.surveys, member->name, member->survey);
-        }
-    }
-    json_object_update_missing(fresh, json_object_get(facts.surveys, local));
-    json_object_set_new(facts.surveys, local, fresh);
-    return facts;
-}
-
-void kmr_ctl_condition_clear_facts(struct kmr_ctl_facts *facts)
-{
-    json_decref(facts->surveys);
-}
 
 /* ---- The texts ---- */
 
-/* The values are not searched for braces, so that they stay text. */
-static const char *fill_in(GPtrArray *pool, const char *pattern,
-                           const json_t *found)
+static const char *value_of(const struct kmr_ctl_case *found, const char *word)
 {
-    g_auto(GStrv) parts = g_strsplit_set(pattern, "{}", -1);
-    GString *text = g_string_new(NULL);
+    const char *const values[][2] = {
+        { "node", found->node },     { "vm", found->vm },
+        { "name", found->name },     { "value", found->value },
+        { "wanted", found->wanted }, { "command", found->command },
+        { "at", found->at },
+    };
 
-    for (size_t i = 0; parts[i]; i++) {
-        g_string_append(text,
-                        i % 2 ? kmr_ctl_json_str(found, parts[i]) : parts[i]);
+    if (g_str_equal(word, "domain")) {
+        return kmr_ctl_domain_word(found->vm);
     }
-    return kmr_info_keep(pool, g_string_free(text, FALSE));
+    for (size_t i = 0; i < G_N_ELEMENTS(values); i++) {
+        if (g_str_equal(word, values[i][0]) && values[i][1]) {
+            return values[i][1];
+        }
+    }
+    return "";
 }
 
-static const char *impact_of(const struct kmr_ctl_precondition *row)
+/* The values are not searched for braces, so that they stay text. */
+static const char *fill_in(const char *pattern,
+                           const struct kmr_ctl_case *found)
 {
-    if (row->impact || row->severity == KMR_CTL_PRECONDITION_REMARK) {
+    g_auto(GStrv) parts = g_strsplit_set(pattern ? pattern : "", "{}", -1);
+    g_autoptr(GString) text = g_string_new(NULL);
+
+    for (size_t i = 0; parts[i]; i++) {
+        g_string_append(text, i % 2 ? value_of(found, parts[i]) : parts[i]);
+    }
+    return kmr_ctl_keep(g_utf8_make_valid(text->str, -1), g_free);
+}
+
+static const char *join_clauses(const char *first, const char *second)
+{
+    return kmr_ctl_text("%s%s%s", first, *first && *second ? "; " : "", second);
+}
+
+static const char *impact_of(const struct kmr_ctl_condition *row)
+{
+    if (row->impact || row->severity == KMR_CTL_SEVERITY_REMARK) {
         return row->impact ? row->impact : "";
     }
-    return row->flags & KMR_CTL_PRECONDITION_EXCLUDES_HOST
+    return row->flags & KMR_CTL_ROW_EXCLUDES_HOST
                ? "This host can take neither a guest nor a standby."
                : "The guest runs, but its protection is at risk.";
 }
 
-static const char *action_of(const struct kmr_ctl_precondition *row)
+static const char *action_of(const struct kmr_ctl_condition *row,
+                             const struct kmr_ctl_case *found)
 {
-    if (row->action || !row->command) {
+    if (row->action || !*found->command) {
         return row->action ? row->action : "";
     }
-    return row->at ? "run on {at}: {command}" : "run: {command}";
+    return *found->at ? "run on {at}: {command}" : "run: {command}";
 }
 
-static void compose(GPtrArray *pool, const struct kmr_ctl_precondition *row,
-                    struct kmr_info_unmet *unmet)
+static void compose(struct kmr_ctl_finding *finding)
 {
-    const char *node = strstr(row->cause, "{node}") ? "" : unmet->node;
+    struct kmr_info_unmet *unmet = &finding->unmet;
 
-    unmet->text =
-        kmr_info_keep(pool, g_strconcat(node, *node ? ": " : "", unmet->cause,
-                                        *unmet->action ? "; " : "",
-                                        unmet->action, NULL));
+    unmet->text = join_clauses(unmet->cause, unmet->action);
+    if (*unmet->node && !strstr(finding->row->cause, "{node}")) {
+        unmet->text = kmr_ctl_text("%s: %s", unmet->node, unmet->text);
+    }
 }
 
-/* This adds the row's command and its node to `found`. */
-static struct kmr_info_unmet *describe(GPtrArray *pool,
-                                       const struct kmr_ctl_precondition *row,
-                                       json_t *found)
+/* Gives the finding its action. This is the only way to a command. */
+static void advise(struct kmr_ctl_facts *facts, struct kmr_ctl_finding *finding,
+                   struct kmr_ctl_case found)
 {
-    struct kmr_info_unmet *unmet =
-        kmr_info_keep(pool, g_new(struct kmr_info_unmet, 1));
-    bool has_advice = (row->flags & KMR_CTL_PRECONDITION_RELAYS) &&
-                      *kmr_ctl_json_str(found, "wanted");
+    const struct kmr_ctl_condition *row = finding->row;
+    struct kmr_info_unmet *unmet = &finding->unmet;
 
-    *unmet = (struct kmr_info_unmet){
-        .id = row->id,
-        .severity = severities[row->severity].name,
-        .verdict =
-            kmr_ctl_pair_status_verdict_text(severities[row->severity].verdict),
-        .node = fill_in(pool, "{node}", found),
-        .vm = fill_in(pool, "{vm}", found),
-        .impact = impact_of(row),
-        .cause = fill_in(pool, row->cause, found),
-        .command =
-            fill_in(pool,
-                    row->command && !has_advice ? row->command : "{command}",
-                    found),
-        .command_node = fill_in(pool, row->at ? row->at : "{at}", found),
-        .excludes_host = (row->flags & KMR_CTL_PRECONDITION_EXCLUDES_HOST) != 0,
+    if ((row->flags & KMR_CTL_ROW_RELAYS) && found.wanted) {
+        unmet->action = fill_in("{wanted}", &found);
+        finding->relays_advice = true;
+        return;
+    }
+    struct kmr_ctl_proposal proposal = {
+        .advice = found.advice ? found.advice : row->advice,
+        .vm = KMR_INFO_FIND(facts->vms, name, unmet->vm),
+        .at = fill_in(row->at ? row->at : "{at}", &found),
+        .operand = found.name,
+        .is_idle = row->severity == KMR_CTL_SEVERITY_REMARK && !row->explains,
     };
-    json_object_set_new(found, "command", json_string(unmet->command));
-    json_object_set_new(found, "at", json_string(unmet->command_node));
-    unmet->action =
-        fill_in(pool, has_advice ? "{wanted}" : action_of(row), found);
-    compose(pool, row, unmet);
-    return unmet;
+    const char *objection = kmr_ctl_advice_judge(facts, &proposal);
+
+    found.at = proposal.at;
+    if (proposal.advice) {
+        found.command =
+            fill_in(kmr_ctl_advice_command(proposal.advice), &found);
+    } else if (!found.command) {
+        found.command = fill_in(row->command, &found);
+    }
+    const char *action = action_of(row, &found);
+
+    if (objection) {
+        const char *offer = g_strrstr(action, "; ");
+        const char *rest =
+            kmr_ctl_text("%.*s", offer ? (int)(offer - action) : 0, action);
+
+        unmet->action = join_clauses(fill_in(rest, &found), objection);
+        return;
+    }
+    unmet->action = fill_in(action, &found);
+    /* A command that needs a person's choice is only mentioned. */
+    if (strstr(unmet->action, found.command)) {
+        unmet->command = found.command;
+        unmet->command_node = found.at;
+    }
 }
 
-void kmr_ctl_condition_drop_action(GPtrArray *pool,
-                                   struct kmr_info_unmet *unmet)
+void kmr_ctl_condition_drop_action(struct kmr_ctl_finding *finding)
 {
+    struct kmr_info_unmet *unmet = &finding->unmet;
+
     unmet->action = unmet->command = unmet->command_node = "";
-    compose(pool, kmr_ctl_condition_table_find(unmet->id, NULL), unmet);
+    compose(finding);
 }
 
-struct kmr_info_unmet *kmr_ctl_condition_new(GPtrArray *pool, const char *id,
-                                             const struct kmr_ctl_case *found)
-{
-    json_auto_t *cases = json_array();
+/* ---- The findings ---- */
 
-    kmr_ctl_facts_report(&(struct kmr_ctl_facts){ .cases = cases }, found);
-    return describe(pool, kmr_ctl_condition_table_find(id, NULL),
-                    json_array_get(cases, 0));
+static bool is_known(const struct kmr_ctl_facts *facts,
+                     const struct kmr_ctl_finding *new)
+{
+    KMR_INFO_EACH(old, facts->findings) {
+        if (old->row == new->row && g_str_equal(old->unmet.vm, new->unmet.vm) &&
+            g_str_equal(old->unmet.text, new->unmet.text)) {
+            return true;
+        }
+    }
+    return false;
 }
 
-struct kmr_info_unmet *kmr_ctl_condition_of_error(GPtrArray *pool, int err)
+void kmr_ctl_condition_report(struct kmr_ctl_facts *facts,
+                              struct kmr_ctl_case found)
 {
-    const struct kmr_ctl_case found = { .value = kmr_ctl_client_strerror(err) };
+    const struct kmr_ctl_condition *row = facts->row;
 
-    return kmr_ctl_condition_new(pool,
-                                 err == -ENOTCONN ? "kemarid-down"
-                                 : err == -EACCES || err == -EPERM
-                                     ? "no-access"
-                                     : "kemarid-silent",
-                                 &found);
+    while (found.row && !g_str_equal(row->id, found.row)) {
+        row++;
+    }
+    if (facts->vm) {
+        found.vm = facts->vm->name;
+    }
+    struct kmr_ctl_finding finding = { .row = row,
+                                       .unmet =
+                                           kmr_info_unmet_read(NULL, NULL) };
+    struct kmr_info_unmet *unmet = &finding.unmet;
+
+    unmet->id = row->id;
+    unmet->severity = severities[row->severity].name;
+    unmet->verdict = severities[row->severity].verdict;
+    unmet->node = fill_in("{node}", &found);
+    unmet->vm = fill_in("{vm}", &found);
+    unmet->impact = impact_of(row);
+    unmet->cause = fill_in(row->cause, &found);
+    unmet->excludes_host = row->flags & KMR_CTL_ROW_EXCLUDES_HOST;
+    advise(facts, &finding, found);
+    compose(&finding);
+    if (!is_known(facts, &finding)) {
+        KMR_CTL_APPEND_COPY(facts->findings, finding);
+    }
 }
 
-/* ---- The evaluation ---- */
-
-bool kmr_ctl_condition_evaluate_row(struct kmr_ctl_facts *facts,
-                                    const struct kmr_ctl_precondition *row)
+void kmr_ctl_condition_relay(struct kmr_ctl_facts *facts, const char *reason)
 {
-    GPtrArray *pool = facts->status->pool;
-    json_auto_t *cases = json_array();
-    json_t *found;
-    size_t i;
+    g_auto(GStrv) parts = g_strsplit(reason, "; ", 2);
 
-    facts->cases = cases;
+    KMR_CTL_UNMET(facts, .value = parts[0],
+                  .wanted = parts[0] ? parts[1] : NULL);
+}
+
+void kmr_ctl_condition_pass(struct kmr_ctl_facts *facts, const char *text)
+{
+    struct kmr_ctl_finding finding = { .row = facts->row,
+                                       .unmet =
+                                           kmr_info_unmet_read(NULL, NULL) };
+
+    finding.unmet.verdict = "ok";
+    finding.unmet.text = kmr_ctl_text("%s", text);
+    if (!is_known(facts, &finding)) {
+        KMR_CTL_APPEND_COPY(facts->findings, finding);
+    }
+}
+
+const struct kmr_info_unmet *kmr_ctl_condition_found(
+    const struct kmr_ctl_facts *facts, const char *id, const char *node)
+{
+    KMR_INFO_EACH(finding, facts->findings) {
+        if (g_str_equal(finding->unmet.id, id) &&
+            (!node || g_str_equal(finding->unmet.node, node))) {
+            return &finding->unmet;
+        }
+    }
+    return NULL;
+}
+
+bool kmr_ctl_condition_has_error(const struct kmr_ctl_facts *facts,
+                                 const char *topic)
+{
+    KMR_INFO_EACH(finding, facts->findings) {
+        if (g_str_equal(finding->row->topic, topic) &&
+            g_str_equal(finding->unmet.severity, "error")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool kmr_ctl_condition_concerns(const struct kmr_ctl_finding *finding,
+                                const char *vm, bool shared)
+{
+    return (!*finding->unmet.vm || g_str_equal(finding->unmet.vm, vm)) &&
+           (shared || !(finding->row->flags & KMR_CTL_ROW_SHARED_ONLY));
+}
+
+/* ---- The checks ---- */
+
+static bool applies_to(const struct kmr_ctl_condition *row,
+                       const struct kmr_ctl_node_facts *node)
+{
+    return !(row->flags & KMR_CTL_ROW_HOSTS_ONLY) ||
+           !(node->member.vote_only || node->survey.vote_only);
+}
+
+static void check_vms(struct kmr_ctl_facts *facts)
+{
+    KMR_INFO_EACH(vm, facts->vms) {
+        /* A node that is cut off does not judge the guest. */
+        bool is_beyond =
+            vm->cut_off && (facts->row->is & ~KMR_CTL_PLIGHT_CUT_OFF);
+
+        if (!is_beyond &&
+            (!facts->focus || g_str_equal(facts->focus, vm->name))) {
+            facts->vm = vm;
+            facts->row->check_vm(facts, vm);
+        }
+    }
+    facts->vm = NULL;
+}
+
+bool kmr_ctl_condition_evaluate(struct kmr_ctl_facts *facts,
+                                const struct kmr_ctl_condition *row)
+{
+    size_t before = kmr_info_count(facts->findings);
+
+    facts->row = row;
     if (row->check) {
         row->check(facts);
     } else if (row->check_vm) {
-        KMR_INFO_EACH(pair, facts->pairs) {
-            facts->vm = pair->name;
-            row->check_vm(facts, pair);
+        check_vms(facts);
+    } else if (row->check_node) {
+        KMR_INFO_EACH(node, facts->nodes) {
+            if (applies_to(row, node)) {
+                row->check_node(facts, node);
+            }
+        }
+    } else if (row->check_survey) {
+        KMR_INFO_EACH(node, facts->surveyed) {
+            if (applies_to(row, node)) {
+                row->check_survey(facts, node);
+            }
+        }
+    } else if (row->check_resource) {
+        KMR_XML_EACH(primitive, facts->config, "resources//" KMR_CTL_CIB_VM) {
+            row->check_resource(facts, primitive);
         }
     }
-    facts->cases = NULL;
-    facts->vm = NULL;
-    json_array_foreach(cases, i, found) {
-        struct kmr_info_unmet *unmet = describe(pool, row, found);
-
-        KMR_INFO_APPEND(pool, facts->unmet, unmet);
-        KMR_INFO_APPEND(pool, facts->rows, row);
-    }
-    return json_array_size(cases) == 0;
+    return kmr_info_count(facts->findings) == before;
 }
 
-void kmr_ctl_condition_evaluate(struct kmr_ctl_facts *facts,
-                                enum kmr_ctl_condition_part part)
+void kmr_ctl_condition_compare(struct kmr_ctl_facts *facts)
 {
-    for (const struct kmr_ctl_precondition *row = kmr_ctl_condition_table[part];
-         row->id; row++) {
-        kmr_ctl_condition_evaluate_row(facts, row);
+    const char **items = NULL;
+    const char *last = NULL;
+    bool differ = false;
+
+    KMR_INFO_EACH(node, facts->surveyed) {
+        const char *value = G_STRUCT_MEMBER(const char *, &node->survey,
+                                            facts->row->arg.member);
+
+        if (*value && applies_to(facts->row, node)) {
+            KMR_CTL_APPEND(items, kmr_ctl_text("%s: %s", node->name, value));
+            differ |= last && !g_str_equal(last, value);
+            last = value;
+        }
+    }
+    if (differ) {
+        KMR_CTL_UNMET(facts, .value = kmr_ctl_facts_join(items, ", "));
     }
 }
 
-bool kmr_ctl_condition_concerns(const struct kmr_info_unmet *unmet,
-                                const char *vm, bool shared)
+void kmr_ctl_condition_forbid(struct kmr_ctl_facts *facts,
+                              const struct kmr_ctl_node_facts *node)
 {
-    return (!*unmet->vm || g_str_equal(unmet->vm, vm)) &&
-           (shared || !(kmr_ctl_condition_table_find(unmet->id, NULL)->flags &
-                        KMR_CTL_PRECONDITION_SHARED_ONLY));
+    if (G_STRUCT_MEMBER(bool, &node->survey, facts->row->arg.member)) {
+        KMR_CTL_UNMET(facts, .node = node->name);
+    }
 }

@@ -7,18 +7,19 @@
  * `off` is a member that is supposed to be off already, or NULL.
  */
 
+#include "kemarictl/doctor/facts.h"
 #include "kemarictl/doctor/host_loss.h"
 
-/* Returns Corosync's list of votes, to g_free(), or NULL. Blocks up to 2 s. */
-char *kmr_ctl_critical_nodes_query_votes(void);
+/* Returns Corosync's list of votes as a scratch value, or "". */
+const char *kmr_ctl_critical_nodes_query_votes(void);
 
-/* Predicts the quorum without `member`. Each argument may be NULL. */
+/* Predicts the quorum without `member`. Each member may be NULL. */
 enum kmr_ctl_quorum kmr_ctl_critical_nodes_quorum(
-    const char *votes, const struct kmr_info_member *member,
-    const struct kmr_info_member *off);
+    const struct kmr_ctl_facts *facts, const char *votes,
+    const struct kmr_info_member *member, const struct kmr_info_member *off);
 
-/* Gives each pair of `status` its `critical_nodes`. `votes` may be NULL. */
-void kmr_ctl_critical_nodes_mark(struct kmr_info_status *status,
+/* Gives each pair of the status its `critical_nodes`. */
+void kmr_ctl_critical_nodes_mark(const struct kmr_ctl_facts *facts,
                                  const char *votes,
                                  const struct kmr_info_member *off);
 

@@ -1,449 +1,228 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The cluster-wide part of `kemarictl doctor`. kemarid collects a report from
- * every node (doctor_node.h). This file merges identical findings, compares the
- * nodes with each other, and prints the result.
- *
- * `nodes` is a JSON object that maps each node's name to its report, or to null
- * if the node did not respond.
+ * kemarid collects a report from every node (report.h). This command merges
+ * their identical findings, compares the nodes, and prints the result.
  */
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
 
-#include <glib.h>
-
-#include "hypervisor/xmltree.h"
-#include "kemarictl/doctor/diagnosis.h"
-#include "kemarictl/doctor/doctor_conditions.h"
-#include "kemarictl/doctor/doctor_node.h"
+#include "kemarictl/doctor/report.h"
 #include "kemarictl/util/command.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
-#include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
 
 /* This exceeds kemarid's own timeout for collecting the reports. */
 #define COLLECT_TIMEOUT_MS 25000
-/* The tolerance includes the time that a report takes to arrive. */
-#define CLOCK_OFFSET_MAX_S 2
-#define TEXT_MAX 2048
-#define KIB_PER_GIB (1 << 20)
 
-/* ---- Merging findings ---- */
+/* ---- Merging ---- */
 
-static bool is_same(const json_t *a, const json_t *b)
+/* Release 0.3 quotes the bad line of a kemari.conf, which may be private. */
+static void redact(struct kmr_info_result *result)
 {
-    static const char *const keys[] = { "severity", "what", "text" };
-    bool same = true;
-
-    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
-        same &= strcmp(kmr_ctl_json_str(a, keys[i]),
-                       kmr_ctl_json_str(b, keys[i])) == 0;
+    if (!result->has_id && g_str_equal(result->what, "kemari.conf")) {
+        result->text =
+            "the file has an error; to see it, run on that node: kemarid -t";
     }
-    return same;
 }
 
-/* Adds a finding of `node`. Identical findings share a list of "nodes". */
-static void merge_finding(json_t *findings, const char *node,
-                          const json_t *finding)
+/* Each node has its own view of a VM, so only that of this one is shown. */
+static bool is_view(const struct kmr_info_result *result)
 {
-    json_t *known, *copy;
-    size_t i;
+    enum kmr_ctl_part part = KMR_CTL_PART_LOCAL;
 
-    json_array_foreach(findings, i, known) {
-        if (is_same(known, finding)) {
-            json_array_append_new(json_object_get(known, "nodes"),
-                                  json_string(node));
+    kmr_ctl_order_find(result->has_id ? result->id : "", &part);
+    return part == KMR_CTL_PART_INCIDENT;
+}
+
+/* Identical findings share one list of nodes. A NULL `node` is the cluster. */
+static void merge(struct kmr_info_result ***results,
+                  struct kmr_info_result result, const char *node)
+{
+    KMR_INFO_EACH(known, *results) {
+        if (node && known->nodes &&
+            g_str_equal(known->severity, result.severity) &&
+            g_str_equal(known->what, result.what) &&
+            g_str_equal(known->text, result.text)) {
+            KMR_CTL_APPEND(known->nodes, node);
             return;
         }
     }
-    copy = json_copy((json_t *)finding);
-    json_object_set_new(copy, "nodes", json_pack("[s]", node));
-    json_array_append_new(findings, copy);
+    KMR_INFO_SET(&result, nodes, NULL);
+    if (node) {
+        KMR_CTL_APPEND(result.nodes, node);
+    }
+    KMR_CTL_APPEND_COPY(*results, result);
 }
 
-/* ---- Comparing the nodes ---- */
-
-/*
- * Returns true if the string `key` is equal in all reports that have it.
- * `ret_list` receives "NODE: VALUE, ...".
- */
-static bool same_on_all(const json_t *nodes, const char *key,
-                        char ret_list[TEXT_MAX])
+static void merge_report(struct kmr_info_result ***results,
+                         const struct kmr_ctl_node_facts *node, bool is_local)
 {
-    const json_t *report, *first = NULL;
-    const char *name;
-    bool same = true;
-    size_t len = 0;
-
-    ret_list[0] = '\0';
-    json_object_foreach((json_t *)nodes, name, report) {
-        const json_t *value = json_object_get(report, key);
-
-        if (!json_is_string(value)) {
-            continue;
-        }
-        first = first ? first : value;
-        same &= json_equal(first, value);
-        if (len < TEXT_MAX) {
-            len += (size_t)snprintf(ret_list + len, TEXT_MAX - len, "%s%s: %s",
-                                    len ? ", " : "", name,
-                                    json_string_value(value));
-        }
-    }
-    return same;
-}
-
-static void compare_versions(json_t *findings, const json_t *nodes)
-{
-    char list[TEXT_MAX];
-    bool same = same_on_all(nodes, "kemari", list);
-
-    if (!same) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_WARNING, "versions",
-            "the Kemari versions differ (%s); upgrade the older nodes", list);
-    }
-    if (!same_on_all(nodes, "emulator", list)) {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "versions",
-                              "the QEMU versions differ (%s); install the same "
-                              "kemari-qemu on all nodes",
-                              list);
-    } else if (same) {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "versions",
-                              "identical on all nodes");
-    }
-}
-
-/* A report's "configs" has the digest of each resource's `config` file. */
-static void compare_configs(json_t *findings, const json_t *nodes)
-{
-    json_auto_t *by_node = json_object();
-    json_auto_t *resources = json_object();
-    char list[TEXT_MAX];
-    const char *name;
-    json_t *value;
-
-    json_object_foreach((json_t *)nodes, name, value) {
-        json_object_set(by_node, name, json_object_get(value, "configs"));
-        json_object_update(resources, json_object_get(value, "configs"));
-    }
-    json_object_foreach(resources, name, value) {
-        if (!same_on_all(by_node, name, list)) {
-            kmr_ctl_diagnosis_add(
-                findings, KMR_DIAG_WARNING, "resources",
-                "the XML files of %s describe different machines (%s); make "
-                "them equal, except for the images of replicated disks",
-                name, list);
+    KMR_INFO_EACH(result, node->survey.findings) {
+        redact(result);
+        if (!is_view(result)) {
+            merge(results, *result, node->name);
+        } else if (is_local) {
+            merge(results, *result, NULL);
         }
     }
 }
 
-/*
- * Has libvirt compute the CPU model that all nodes support. `ret_cpu` receives
- * a <cpu> element with the model and its disabled features.
- *
- * The nodes' <cpu> elements are passed to `virsh cpu-baseline`.
- * Returns false if that fails, or if the result is too long.
- */
-static bool find_baseline(const json_t *nodes, char ret_cpu[TEXT_MAX])
+/* The surveys of `facts` are the reports. */
+static struct kmr_info_result **evaluate(struct kmr_ctl_facts *facts,
+                                         const char *local)
 {
-    g_autoptr(GString) cpus = g_string_new("<cpus>");
-    g_autofree char *out = NULL;
-    const json_t *report;
-    const char *name;
-    xmlNode *model, *cpu;
-    xmlDoc *doc;
-    size_t len = 0;
+    struct kmr_info_result **results = NULL;
 
-    json_object_foreach((json_t *)nodes, name, report) {
-        g_string_append(cpus, kmr_ctl_json_str(report, "cpu"));
-    }
-    g_string_append(cpus, "</cpus>");
-    QUIETLY(kmr_ctl_program_virsh(KMR_ARGV("cpu-baseline", "/dev/stdin"),
-                                  cpus->str, 10000, &out));
-    doc = out ? kmr_xml_parse(out, strlen(out)) : NULL;
-    cpu = doc ? xmlDocGetRootElement(doc) : NULL;
-    model = kmr_xml_child(cpu, "model");
-    if (model) {
-        char *text = kmr_xml_text(model);
-
-        len = (size_t)snprintf(ret_cpu, TEXT_MAX,
-                               "<cpu mode='custom' match='exact'><model>%s"
-                               "</model>",
-                               text ? text : "");
-        free(text);
-    }
-    for (xmlNode *n = model ? cpu->children : NULL; n; n = n->next) {
-        char feature[64];
-
-        if (kmr_xml_prop_is(n, "policy", "disable") && len < TEXT_MAX &&
-            kmr_xml_prop(n, "name", feature, sizeof(feature))) {
-            len += (size_t)snprintf(ret_cpu + len, TEXT_MAX - len,
-                                    "<feature policy='disable' name='%s'/>",
-                                    feature);
+    merge_report(&results, kmr_ctl_facts_node(facts, local), true);
+    KMR_INFO_EACH(node, facts->surveyed) {
+        if (!g_str_equal(node->name, local)) {
+            merge_report(&results, node, false);
         }
     }
-    if (len > 0 && len < TEXT_MAX) {
-        len += (size_t)snprintf(ret_cpu + len, TEXT_MAX - len, "</cpu>");
+    if (kmr_info_count(facts->surveyed) > 1) {
+        kmr_ctl_order_evaluate(facts, KMR_CTL_PART_COMPARISON);
     }
-    xmlFreeDoc(doc);
-    return len > 0 && len < TEXT_MAX;
-}
-
-static void compare_cpus(json_t *findings, const json_t *nodes)
-{
-    char text[TEXT_MAX];
-
-    if (same_on_all(nodes, "cpu", text)) {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "processors",
-                              "identical on all nodes");
-    } else if (find_baseline(nodes, text)) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_WARNING, "processors",
-            "the CPUs differ; use their common model in the domain XML: %s",
-            text);
-    } else {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "processors",
-                              "the CPUs differ; give the guests a common "
-                              "model, which `virsh cpu-baseline` computes");
+    KMR_INFO_EACH(finding, facts->findings) {
+        merge(&results, kmr_ctl_report_result(finding, ""), NULL);
     }
-}
-
-/*
- * Checks that the memory in use, which includes the standbys, would still fit
- * into the cluster after the loss of its largest node.
- */
-static void compare_memory(json_t *findings, const json_t *nodes)
-{
-    long long total_kib = 0, used_kib = 0, largest_kib = 0;
-    const json_t *report;
-    const char *name, *largest_node = "";
-
-    json_object_foreach((json_t *)nodes, name, report) {
-        long long kib = kmr_ctl_json_int(report, "memory_kib");
-
-        total_kib += kib;
-        used_kib += kib - kmr_ctl_json_int(report, "free_kib");
-        if (kib > largest_kib) {
-            largest_kib = kib;
-            largest_node = name;
-        }
-    }
-    /* From here on, the total excludes the largest node. */
-    total_kib -= largest_kib;
-    if (total_kib > 0) {
-        kmr_ctl_diagnosis_add(
-            findings, used_kib > total_kib ? KMR_DIAG_WARNING : KMR_DIAG_OK,
-            "memory",
-            "%.1f GiB are in use; without %s the cluster has %.1f GiB%s",
-            (double)used_kib / KIB_PER_GIB, largest_node,
-            (double)total_kib / KIB_PER_GIB,
-            used_kib > total_kib
-                ? ", too little for all standbys; add memory or a node"
-                : "");
-    }
-}
-
-/*
- * Compares the time at which each report was sent ("time_s", by the sender's
- * clock) with that of its arrival on this node ("received_s").
- */
-static void compare_clocks(json_t *findings, const json_t *nodes)
-{
-    const json_t *report;
-    const char *name;
-
-    json_object_foreach((json_t *)nodes, name, report) {
-        long long offset_s = kmr_ctl_json_int(report, "time_s") -
-                             kmr_ctl_json_int(report, "received_s");
-
-        if (json_object_get(report, "received_s") &&
-            llabs(offset_s) > CLOCK_OFFSET_MAX_S) {
-            kmr_ctl_diagnosis_add(
-                findings, KMR_DIAG_WARNING, "clock",
-                "the clock of %s is %lld s %s this node's, so events may be "
-                "listed out of order; install chrony there",
-                name, llabs(offset_s), offset_s > 0 ? "ahead of" : "behind");
-        }
-    }
+    return results;
 }
 
 /* ---- Output ---- */
 
-static bool is_critical(const json_t *finding)
+static bool is_critical(const struct kmr_info_result *result)
 {
-    return kmr_ctl_json_is(finding, "verdict", "critical");
-}
-
-/* The nodes are named only if the finding does not apply to all of them. */
-static void print_finding(const json_t *finding, size_t node_count)
-{
-    const char *severity = kmr_ctl_json_str(finding, "severity");
-    const json_t *nodes = json_object_get(finding, "nodes"), *node;
-    size_t i;
-
-    printf("%-8s %-11s  ",
-           is_critical(finding)               ? "CRITICAL"
-           : strcmp(severity, "ok") == 0      ? "ok"
-           : strcmp(severity, "warning") == 0 ? "WARNING"
-                                              : "ERROR",
-           kmr_ctl_json_str(finding, "what"));
-    if (json_array_size(nodes) < node_count) {
-        json_array_foreach(nodes, i, node) {
-            printf("%s%s", json_string_value(node),
-                   i + 1 < json_array_size(nodes) ? ", " : ": ");
-        }
-    }
-    puts(kmr_ctl_json_str(finding, "text"));
-}
-
-static unsigned count_severity(const json_t *findings, const char *severity)
-{
-    const json_t *finding;
-    unsigned found = 0;
-    size_t i;
-
-    json_array_foreach(findings, i, finding) {
-        found += kmr_ctl_json_is(finding, "severity", severity);
-    }
-    return found;
+    return result->has_verdict && g_str_equal(result->verdict, "critical");
 }
 
 /*
- * Returns the findings in a new array. The critical ones keep their order, in
- * which the root cause is the first. The others follow by topic.
+ * The critical results keep their order, in which the root cause is the first.
+ * The others follow by topic.
  */
-static json_t *sort_findings(const json_t *findings)
+static struct kmr_info_result **sort(struct kmr_info_result **results)
 {
-    json_t *sorted = json_array(), *finding, *other;
-    size_t i, n;
+    struct kmr_info_result **sorted = NULL;
+    const char **topics = NULL;
 
-    json_array_foreach(findings, i, finding) {
-        if (is_critical(finding)) {
-            json_array_append(sorted, finding);
+    KMR_INFO_EACH(result, results) {
+        if (is_critical(result)) {
+            KMR_CTL_APPEND(sorted, result);
+        }
+        if (!kmr_info_contains(topics, result->what)) {
+            KMR_CTL_APPEND(topics, result->what);
         }
     }
-    json_array_foreach(findings, i, finding) {
-        const char *topic = kmr_ctl_json_str(finding, "what");
-
-        json_array_foreach(findings, n, other) {
-            bool same = kmr_ctl_json_is(other, "what", topic);
-
-            if (same && n < i) {
-                break; /* This topic is already sorted. */
-            }
-            if (same && !is_critical(other)) {
-                json_array_append(sorted, other);
+    KMR_INFO_EACH(topic, topics) {
+        KMR_INFO_EACH(result, results) {
+            if (!is_critical(result) && g_str_equal(result->what, topic)) {
+                KMR_CTL_APPEND(sorted, result);
             }
         }
     }
     return sorted;
 }
 
-/* A VM is shown as the `local` node sees it, like in the status. */
-static void merge_report(json_t *findings, const char *node,
-                         const json_t *report, const char *local)
+static const char *label_of(const struct kmr_info_result *result)
 {
-    json_t *finding;
-    size_t i;
-
-    json_array_foreach(json_object_get(report, "findings"), i, finding) {
-        if (!kmr_ctl_doctor_conditions_is_view(finding)) {
-            merge_finding(findings, node, finding);
-        } else if (g_str_equal(node, local)) {
-            json_array_append(findings, finding);
-        }
+    if (is_critical(result)) {
+        return "CRITICAL";
     }
+    if (g_str_equal(result->severity, "ok")) {
+        return "ok";
+    }
+    return g_str_equal(result->severity, "warning") ? "WARNING" : "ERROR";
 }
 
-/* Prints the findings for all `nodes`, and returns the exit status. */
-static int evaluate(const json_t *nodes, const char *local,
-                    enum kmr_ctl_format format)
+static unsigned count(struct kmr_info_result **results, const char *severity)
 {
-    json_auto_t *findings = json_array(), *sorted = NULL;
-    json_t *report, *finding;
-    const char *name;
-    unsigned errors, warnings;
-    size_t i;
+    unsigned found = 0;
 
-    merge_report(findings, local, json_object_get(nodes, local), local);
-    json_object_foreach((json_t *)nodes, name, report) {
-        if (!json_is_object(report)) {
-            kmr_ctl_diagnosis_add(
-                findings, KMR_DIAG_ERROR, "nodes",
-                "%s did not answer; on that node, run: kemarictl doctor --here",
-                name);
-        }
-        if (!g_str_equal(name, local)) {
-            merge_report(findings, name, report, local);
-        }
+    KMR_INFO_EACH(result, results) {
+        found += g_str_equal(result->severity, severity);
     }
-    if (json_object_size(nodes) > 1) {
-        compare_versions(findings, nodes);
-        compare_configs(findings, nodes);
-        compare_cpus(findings, nodes);
-        compare_memory(findings, nodes);
-        compare_clocks(findings, nodes);
-    }
-    /* A finding about the whole cluster has an empty list of nodes. */
-    json_array_foreach(findings, i, finding) {
-        if (!json_object_get(finding, "nodes")) {
-            json_object_set_new(finding, "nodes", json_array());
-        }
-    }
-    errors = count_severity(findings, "error");
-    warnings = count_severity(findings, "warning");
-    sorted = sort_findings(findings);
-    if (format == KMR_CTL_TEXT) {
-        json_array_foreach(sorted, i, finding) {
-            print_finding(finding, json_object_size(nodes));
-        }
-        printf("%u error%s, %u warning%s\n", errors, errors == 1 ? "" : "s",
-               warnings, warnings == 1 ? "" : "s");
-    } else {
-        json_auto_t *root = json_pack("{s:O}", "findings", sorted);
+    return found;
+}
 
-        kmr_ctl_output_print(root, format);
+/* The nodes are named only if a result does not apply to all of them. */
+static void print_text(struct kmr_info_result **results, size_t node_count)
+{
+    unsigned errors = count(results, "error");
+    unsigned warnings = count(results, "warning");
+
+    KMR_INFO_EACH(result, results) {
+        printf("%-8s %-11s  ", label_of(result), result->what);
+        if (result->nodes && kmr_info_count(result->nodes) < node_count) {
+            printf("%s: ", kmr_ctl_facts_join(result->nodes, ", "));
+        }
+        puts(result->text);
     }
-    return errors ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
+    printf("%u error%s, %u warning%s\n", errors, errors == 1 ? "" : "s",
+           warnings, warnings == 1 ? "" : "s");
 }
 
 /* ---- The command ---- */
 
-/* Returns the reports of all nodes, or NULL if kemarid cannot get them. */
-static json_t *collect_reports(void)
+static void add_report(struct kmr_ctl_facts *facts, const char *name,
+                       struct kmr_info_survey report)
+{
+    struct kmr_ctl_node_facts node = { .name = name, .survey = report };
+
+    KMR_CTL_APPEND_COPY(facts->surveyed, node);
+}
+
+/* A node that does not answer has a report that is not `present`. */
+static void collect_reports(struct kmr_ctl_facts *facts)
 {
     g_autofree char *error = NULL;
-    json_auto_t *reply =
-        kmr_ctl_client_query("doctor", COLLECT_TIMEOUT_MS, &error);
+    json_t *reply = kmr_ctl_keep_json(
+        kmr_ctl_client_query("doctor", COLLECT_TIMEOUT_MS, &error));
+    const json_t *report;
+    const char *name;
 
     if (!reply && error && *error) {
         fprintf(stderr, "checking only this node: %s\n", error);
     }
-    return json_incref(json_object_get(reply, "nodes"));
+    json_object_foreach(json_object_get(reply, "nodes"), name, report) {
+        add_report(facts, name,
+                   kmr_info_survey_read(kmr_ctl_task_pool(), report));
+    }
 }
 
 static int doctor_main(const struct kmr_ctl_args *args)
 {
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
+    struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(&cluster);
     bool here = kmr_ctl_command_flag(args, "--here");
-    json_auto_t *nodes = here ? NULL : collect_reports();
-    KMR_INFO_AUTO struct kmr_info_status *status =
-        nodes ? kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS) : NULL;
+    const char *local = "this node";
 
-    if (!nodes) {
-        json_auto_t *report = kmr_ctl_doctor_node_report();
+    /* This is how kemarid gets the report of its node. */
+    if (here && args->format == KMR_CTL_JSON) {
+        struct kmr_info_survey report = kmr_ctl_report_make();
 
-        /* This is how kemarid gets the raw report of its node. */
-        if (here && args->format == KMR_CTL_JSON) {
-            json_dumpf(report, stdout, JSON_COMPACT);
-            return KMR_CTL_SUCCESS;
-        }
-        nodes = json_pack("{s:O}", "this node", report);
+        json_dumpf(kmr_ctl_keep_json(kmr_info_survey_write(&report)), stdout,
+                   JSON_COMPACT);
+        return KMR_CTL_SUCCESS;
     }
-    return evaluate(nodes, status ? status->node : "this node", args->format);
+    facts->surveyed = NULL;
+    if (!here) {
+        collect_reports(facts);
+    }
+    if (facts->surveyed) {
+        QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_STATUS));
+        local = cluster.status->node;
+    } else {
+        add_report(facts, local, kmr_ctl_report_make());
+    }
+    struct kmr_info_survey output = {};
+
+    KMR_INFO_SET(&output, findings, sort(evaluate(facts, local)));
+    if (args->format == KMR_CTL_TEXT) {
+        print_text(output.findings, kmr_info_count(facts->surveyed));
+    } else {
+        kmr_ctl_output_print(kmr_ctl_keep_json(kmr_info_survey_write(&output)),
+                             args->format);
+    }
+    return count(output.findings, "error") > 0 ? KMR_CTL_FAILED
+                                               : KMR_CTL_SUCCESS;
 }
 
 static const struct kmr_ctl_option doctor_options[] = {

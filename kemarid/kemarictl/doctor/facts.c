@@ -1,119 +1,251 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Gives the checks of the preconditions access to their sources. */
+/* Arranges a snapshot for the checks of the conditions. See facts.h. */
 #include "kemarictl/doctor/facts.h"
 
 #include <stdlib.h>
 
 #include "core/text.h"
-#include "hypervisor/xmltree.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/vm/domain.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/unfinished.h"
 
-#define TOOL_TIMEOUT_MS 2000u
+#define COROSYNC_TIMEOUT_MS 2000U
+#define TOOL_TIMEOUT_MS 5000U
 
-static json_t *valid_text(const char *text)
+/* ---- The nodes ---- */
+
+struct kmr_ctl_node_facts *kmr_ctl_facts_node(const struct kmr_ctl_facts *facts,
+                                              const char *name)
 {
-    g_autofree char *valid = g_utf8_make_valid(text ? text : "", -1);
+    struct kmr_ctl_node_facts *node =
+        KMR_INFO_FIND(facts->surveyed, name, name);
 
-    return json_string(valid);
-}
-
-void kmr_ctl_facts_report(struct kmr_ctl_facts *facts,
-                          const struct kmr_ctl_case *found)
-{
-    const char *vm = found->vm ? found->vm : facts->vm;
-    json_auto_t *item =
-        json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "node",
-                  valid_text(found->node), "vm", valid_text(vm), "domain",
-                  valid_text(vm ? kmr_ctl_domain_word(vm) : NULL), "name",
-                  valid_text(found->name), "value", valid_text(found->value),
-                  "wanted", valid_text(found->wanted), "command",
-                  valid_text(found->command), "at", valid_text(found->at));
-
-    if (!kmr_ctl_json_contains(facts->cases, item)) {
-        json_array_append(facts->cases, item);
+    if (node) {
+        return node;
     }
+    auto member = KMR_INFO_FIND(facts->status->members, name, name);
+
+    node = KMR_CTL_NEW(struct kmr_ctl_node_facts);
+    node->name = name;
+    node->member = member ? *member : kmr_info_member_read(NULL, NULL);
+    node->survey =
+        kmr_info_survey_read(kmr_ctl_task_pool(), node->member.responsive
+                                                      ? node->member.survey
+                                                      : NULL);
+    node->mon = kmr_ctl_pacemaker_node(facts->cluster, name);
+    return node;
 }
 
-bool kmr_ctl_facts_next_property(const struct kmr_ctl_facts *facts,
-                                 const char *names,
-                                 struct kmr_ctl_property *property)
+static void add_nodes(struct kmr_ctl_facts *facts)
 {
-    const xmlNode *pair =
-        kmr_xml_findf(facts->config,
-                      "(crm_config/*/nvpair[@value != '#default']"
-                      "[contains(' %s ', concat(' ', @name, ' '))])[%d]",
-                      names, ++property->position);
+    KMR_INFO_EACH(member, facts->status->members) {
+        struct kmr_ctl_node_facts *node =
+            kmr_ctl_facts_node(facts, member->name);
 
-    kmr_xml_prop(pair, "id", property->id, sizeof(property->id));
-    kmr_xml_prop(pair, "name", property->name, sizeof(property->name));
-    kmr_xml_prop(pair, "value", property->value, sizeof(property->value));
-    property->is_plain =
-        pair && kmr_xml_prop_is(pair->parent, "id", "cib-bootstrap-options");
-    return pair != NULL;
-}
-
-void kmr_ctl_facts_report_property(struct kmr_ctl_facts *facts,
-                                   const struct kmr_ctl_property *property,
-                                   const char *value)
-{
-    g_autofree char *command =
-        property->is_plain
-            ? g_strdup_printf("pcs property set %s=%s", property->name, value)
-            : g_strdup_printf("crm_attribute --name %s --id %s --update %s",
-                              property->name, property->id, value);
-
-    KMR_CTL_UNMET(facts, .name = property->name, .value = property->value,
-                  .wanted = command);
-}
-
-GStrv kmr_ctl_facts_nodes(const struct kmr_ctl_facts *facts)
-{
-    g_autoptr(GStrvBuilder) names = g_strv_builder_new();
-    const xmlNode *node;
-    char name[256];
-
-    for (int i = 1;
-         (node = kmr_xml_findf(facts->config,
-                               "nodes/node[not(@type='remote')][%d]", i));
-         i++) {
-        /* The names become parts of XPaths. */
-        if (kmr_xml_prop(node, "uname", name, sizeof(name)) &&
-            kmr_text_is_name(name)) {
-            g_strv_builder_add(names, name);
+        if (node->survey.present) {
+            KMR_CTL_APPEND(facts->surveyed, node);
         }
     }
-    return g_strv_builder_end(names);
+    facts->local = kmr_ctl_facts_node(facts, facts->status->node);
+    if (!facts->local->survey.present) {
+        KMR_CTL_APPEND(facts->surveyed, facts->local);
+    }
+    kmr_ctl_survey_settings(&facts->local->survey);
+    KMR_XML_EACH(node, facts->config, "nodes/node[not(@type='remote')]") {
+        const char *name = kmr_ctl_xml_str(node, "@uname");
+
+        /* The names become parts of XPaths. */
+        if (kmr_text_is_name(name)) {
+            KMR_CTL_APPEND(facts->nodes, kmr_ctl_facts_node(facts, name));
+        }
+    }
 }
 
-const struct kmr_info_member *kmr_ctl_facts_member(
-    const struct kmr_ctl_facts *facts, const char *node)
+bool kmr_ctl_facts_is_host(const struct kmr_ctl_facts *facts,
+                           const struct kmr_ctl_node_facts *node,
+                           const char *id)
 {
-    return KMR_INFO_FIND(facts->status->members, name, node);
+    return !node->member.vote_only &&
+           !kmr_xml_findf(facts->config,
+                          "constraints/rsc_location[@node='%s']"
+                          "[@resource-discovery='never'][@rsc-pattern='.*' or "
+                          "@rsc=//primitive[@id='%s']/ancestor-or-self::*/@id]",
+                          node->name, id);
 }
 
-bool kmr_ctl_facts_only_votes(const struct kmr_ctl_facts *facts,
-                              const char *node)
-{
-    const struct kmr_info_member *member = kmr_ctl_facts_member(facts, node);
+/* ---- The VMs ---- */
 
-    return member && member->vote_only;
+/*
+ * The nodes on the other side may have a majority, and may have moved on. Only
+ * a guest that is seen running here rules that out.
+ */
+static bool is_cut_off(const struct kmr_info_status *status,
+                       const struct kmr_info_pair *pair)
+{
+    bool runs_here = *pair->primary.node && !pair->stale &&
+                     !kmr_ctl_pair_status_is(pair, "holding");
+
+    return status->present && !status->quorate && !runs_here &&
+           2 * kmr_info_count(pair->missing_voters) >=
+               kmr_info_count(pair->voters);
+}
+
+/*
+ * kemarid waits for a proof that the primary is dead. But the clients have lost
+ * a guest whose node has left a cluster with quorum, and that has no standby.
+ */
+static bool has_lost_its_node(const struct kmr_ctl_facts *facts,
+                              const struct kmr_info_pair *pair)
+{
+    return pair->stale && facts->status->quorate && *pair->owner &&
+           !pair->primary.present &&
+           !kmr_ctl_pair_status_is(pair, "protected") &&
+           !kmr_ctl_facts_node(facts, pair->owner)->member.corosync;
+}
+
+static bool is_down(const struct kmr_ctl_facts *facts,
+                    const struct kmr_ctl_vm_facts *vm)
+{
+    if (vm->cut_off || (*vm->pair->primary.node && !vm->booting)) {
+        return false;
+    }
+    /* The operation may have disabled the resource. */
+    if (vm->operation && !kmr_ctl_json_bool(vm->operation, "running") &&
+        vm->off) {
+        return true;
+    }
+    if (kmr_ctl_pair_status_is(vm->pair, "stopped") &&
+        vm->target == KMR_CTL_TARGET_UNKNOWN) {
+        return false;
+    }
+    return (vm->off || has_lost_its_node(facts, vm->pair)) && vm->wanted;
+}
+
+/* A non-promotable VM always runs without a standby. */
+static bool lacks_standby(const struct kmr_ctl_vm_facts *vm)
+{
+    return !vm->pair->stale && !vm->off &&
+           !kmr_ctl_pair_status_is(vm->pair, "protected") &&
+           !kmr_ctl_pair_status_is(vm->pair, "holding") &&
+           vm->target != KMR_CTL_TARGET_STOPPED &&
+           vm->target != KMR_CTL_TARGET_NONPROMOTABLE;
+}
+
+static void add_vm(struct kmr_ctl_facts *facts, struct kmr_info_pair *pair)
+{
+    const char *id = kmr_ctl_pair_status_resource(pair);
+    struct kmr_ctl_vm_facts vm = {
+        .name = pair->name,
+        .pair = pair,
+        .primitive = kmr_ctl_cib_primitive(facts->config, id),
+        .id = kmr_text_is_name(id) ? id : "",
+        .target = kmr_ctl_pacemaker_target_of(facts->cluster, pair),
+        .operation = kmr_ctl_json_find(facts->operations, "vm", pair->name),
+        .deleted = kmr_ctl_pacemaker_is_deleted(facts->cluster, pair),
+        .booting =
+            !pair->stale && g_str_equal(pair->primary.run_state, "prelaunch"),
+    };
+
+    vm.in_transfer = kmr_ctl_json_is(vm.operation, "operation", "adopt") ||
+                     kmr_ctl_json_is(vm.operation, "operation", "release");
+    vm.off = vm.booting || kmr_ctl_pair_status_is(pair, "stopped") ||
+             kmr_ctl_pair_status_is(pair, "failed");
+    vm.wanted = vm.target != KMR_CTL_TARGET_STOPPED && !vm.deleted;
+    vm.cut_off = vm.wanted && is_cut_off(facts->status, pair);
+    vm.down = is_down(facts, &vm);
+    vm.lacks_standby = lacks_standby(&vm);
+    vm.seeks_standby = vm.lacks_standby && pair->suspended_s == 0;
+    KMR_CTL_APPEND_COPY(facts->vms, vm);
+}
+
+static void add_if_unknown(struct kmr_ctl_facts *facts, const char *name)
+{
+    if (KMR_INFO_FIND(facts->vms, name, name) ||
+        KMR_INFO_FIND(facts->status->pairs, resource, name)) {
+        return;
+    }
+    struct kmr_info_pair *pair = KMR_CTL_NEW(struct kmr_info_pair);
+
+    *pair = *kmr_ctl_pair_status_none();
+    pair->name = name;
+    pair->state = "stopped";
+    add_vm(facts, pair);
+}
+
+/* Pacemaker may have failed to start a VM, or an adoption may have stopped. */
+static void add_vms(struct kmr_ctl_facts *facts)
+{
+    const json_t *operation;
+    size_t i;
+
+    KMR_INFO_EACH(pair, facts->status->pairs) {
+        add_vm(facts, pair);
+    }
+    json_array_foreach(facts->operations, i, operation) {
+        add_if_unknown(facts, kmr_ctl_json_str(operation, "vm"));
+    }
+    if (facts->status->present) {
+        KMR_XML_EACH(primitive, facts->config, "resources//" KMR_CTL_CIB_VM) {
+            add_if_unknown(facts, kmr_ctl_xml_str(primitive, "@id"));
+        }
+    }
+}
+
+struct kmr_ctl_facts *kmr_ctl_facts_gather(
+    const struct kmr_ctl_cluster *cluster)
+{
+    struct kmr_ctl_facts *facts = KMR_CTL_NEW(struct kmr_ctl_facts);
+
+    facts->cluster = cluster;
+    facts->config = cluster->config;
+    facts->mon = cluster->mon;
+    facts->status = cluster->status;
+    if (!facts->status) {
+        facts->status = KMR_CTL_NEW(struct kmr_info_status);
+        *facts->status = kmr_info_status_read(NULL, NULL);
+    }
+    facts->health = kmr_info_health_read(NULL, NULL);
+    facts->operations =
+        kmr_ctl_keep_json(kmr_ctl_unfinished_list(cluster->config));
+    add_nodes(facts);
+    add_vms(facts);
+    return facts;
+}
+
+/* ---- Other sources ---- */
+
+static const char *output_within(const char *const *argv, uint32_t timeout_ms)
+{
+    char *out = NULL;
+
+    QUIETLY(kmr_ctl_program_run(argv, NULL, timeout_ms, &out));
+    return out ? kmr_ctl_keep(g_strchomp(out), g_free) : "";
+}
+
+const char *kmr_ctl_facts_output(const char *const *argv)
+{
+    return output_within(argv, TOOL_TIMEOUT_MS);
 }
 
 /* libcmap has no timeout, and would wait forever for a hung Corosync. */
 long kmr_ctl_facts_corosync(const char *key, long unset)
 {
-    g_autofree char *out = NULL;
-    const char *value;
+    const char *value =
+        strchr(output_within(KMR_ARGV("corosync-cmapctl", "-g", key),
+                             COROSYNC_TIMEOUT_MS),
+               '=');
 
-    QUIETLY(kmr_ctl_program_run(KMR_ARGV("corosync-cmapctl", "-g", key), NULL,
-                                TOOL_TIMEOUT_MS, &out));
-    value = out ? strchr(out, '=') : NULL;
     return value ? strtol(value + 1, NULL, 10) : unset;
 }
 
 bool kmr_ctl_facts_has_qdevice(void)
 {
     return kmr_ctl_facts_corosync("quorum.device.model", -1) >= 0;
+}
+
+const char *kmr_ctl_facts_join(const char **texts, const char *separator)
+{
+    return texts ? kmr_ctl_keep(g_strjoinv(separator, (char **)texts), g_free)
+                 : "";
 }

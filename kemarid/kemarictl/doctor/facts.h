@@ -3,91 +3,108 @@
 #define KMR_KEMARICTL_DOCTOR_FACTS_H
 
 /*
- * What a check of a precondition can see, and how it reports that it is unmet.
- * Any source may be missing. A check then reports nothing, because the status
- * already says which daemon does not answer.
+ * What the checks of the conditions can see: a snapshot of the cluster, arranged
+ * by node and by VM. Any source may be missing. A check then reports nothing,
+ * because the status already says which daemon does not answer.
+ *
+ * The facts are scratch values, and point into the snapshot.
  */
 
-#include <glib.h>
-#include <jansson.h>
-#include <libxml/tree.h>
+#include "hypervisor/xmltree.h"
+#include "kemarictl/doctor/survey.h"
+#include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/task.h"
 
-#include "common/info.h"
+/* These are the parts of kemarid's reply to `health` that the checks need. */
+#define KMR_CTL_HARDWARE(X, OPTIONAL) \
+    X(node, TEXT)                     \
+    X(health, TEXT)                   \
+    X(reason, TEXT)                   \
+    X(watched, TEXT)                  \
+    X(replication_address, TEXT)
+KMR_INFO_TYPE(hardware, KMR_CTL_HARDWARE);
+#define KMR_CTL_HEALTH(X, OPTIONAL) \
+    X(replication_address, TEXT)    \
+    X(nodes, LIST(hardware))
+KMR_INFO_TYPE(health, KMR_CTL_HEALTH);
 
-struct kmr_ctl_precondition;
+/* A struct in it is not `present` if its source does not know the node. */
+struct kmr_ctl_node_facts {
+    const char *name;
+    struct kmr_info_member member;
+    struct kmr_info_survey survey;
+    const xmlNode *mon; /* crm_mon's <node>, or NULL */
+};
+
+struct kmr_ctl_vm_facts {
+    const char *name;
+    struct kmr_info_pair *pair; /* a stopped one if kemarid lacks the VM */
+    const xmlNode *primitive;   /* or NULL */
+    const char *id; /* the resource's ID, or "" if no XPath can take it */
+    enum kmr_ctl_target target;
+    const json_t *operation; /* the unfinished one (unfinished.h), or NULL */
+
+    bool deleted;       /* It is off, and its resource was deleted. */
+    bool in_transfer;   /* An adoption or a release has it. */
+    bool booting;       /* Its QEMU has not started the guest yet. */
+    bool off;           /* It has no guest. */
+    bool wanted;        /* Its resource is neither disabled nor deleted. */
+    bool cut_off;       /* It may run among nodes that this one cannot reach. */
+    bool down;          /* It should run in the cluster, but does not. */
+    bool lacks_standby; /* It runs, and should have one. */
+    bool seeks_standby; /* kemarid is also trying to give it one. */
+};
 
 struct kmr_ctl_facts {
-    const xmlNode *config; /* the CIB's <configuration>, or NULL */
-    const struct kmr_info_status *status; /* empty without kemarid */
-    /* The status's, and a stopped one for each VM that kemarid lacks. */
-    struct kmr_info_pair **pairs;
-    const json_t *health;          /* kemarid's reply, or NULL */
-    const char *local;             /* this node's name, or "" */
-    json_t *surveys;               /* by the name of their node; see survey.h */
-    const char *vm;                /* the one that is being checked, or NULL */
-    json_t *cases;                 /* what the current check has reported */
-    struct kmr_info_unmet **unmet; /* from earlier rows, in the status's pool */
-    const struct kmr_ctl_precondition **rows; /* those of `unmet` */
+    const struct kmr_ctl_cluster *cluster;
+    const xmlNode *config, *mon;    /* the snapshot's */
+    struct kmr_info_status *status; /* empty without kemarid */
+    struct kmr_info_health health;  /* empty unless the caller reads it in */
+    const char *problems;           /* that reply's lines of error, or NULL */
+    json_t *operations;             /* see unfinished.h; NULL without the CIB */
+
+    struct kmr_ctl_node_facts *local;     /* Its name may be "". */
+    struct kmr_ctl_node_facts **nodes;    /* those in the CIB */
+    struct kmr_ctl_node_facts **surveyed; /* those that have a survey */
+    struct kmr_ctl_vm_facts **vms;
+    const char *focus; /* If the caller sets it, only this VM is checked. */
+
+    /* The rest belongs to condition.h and advice.h. */
+    const struct kmr_ctl_condition *row; /* the one that is being checked */
+    const struct kmr_ctl_vm_facts *vm;   /* likewise, or NULL */
+    struct kmr_ctl_finding **findings;
+    struct kmr_ctl_cluster *whole; /* with the CIB's <status>, once needed */
+    unsigned forecasts;            /* how often the guard has used it */
 };
 
-/* The members fill in the texts of a row. Each may be NULL. */
-struct kmr_ctl_case {
-    const char *node; /* The case is about this node alone. */
-    const char *vm;   /* It concerns this VM alone. */
-    const char *name, *value, *wanted;
-    const char *command, *at; /* for a row that has none of its own */
-};
+/* The checks need these parts of a snapshot. */
+#define KMR_CTL_FACTS_PARTS \
+    (KMR_CTL_CLUSTER_CONFIG | KMR_CTL_CLUSTER_MON | KMR_CTL_CLUSTER_STATUS)
 
-typedef void kmr_ctl_facts_check(struct kmr_ctl_facts *facts);
+/* Returns the facts, with this node's present settings in its survey. */
+struct kmr_ctl_facts *kmr_ctl_facts_gather(
+    const struct kmr_ctl_cluster *cluster);
 
-/* This runs for each of the `pairs`, which the case then concerns. */
-typedef void kmr_ctl_facts_vm_check(struct kmr_ctl_facts *facts,
-                                    const struct kmr_info_pair *pair);
+/* Returns what is known about the node `name`, which may be nothing. */
+struct kmr_ctl_node_facts *kmr_ctl_facts_node(const struct kmr_ctl_facts *facts,
+                                              const char *name);
 
-/* Reports a case, as in KMR_CTL_UNMET(facts, .node = name). */
-#define KMR_CTL_UNMET(facts, ...) \
-    kmr_ctl_facts_report(facts, &(struct kmr_ctl_case){ __VA_ARGS__ })
-void kmr_ctl_facts_report(struct kmr_ctl_facts *facts,
-                          const struct kmr_ctl_case *found);
+/* Returns false if the node only votes, or never probes the primitive `id`. */
+bool kmr_ctl_facts_is_host(const struct kmr_ctl_facts *facts,
+                           const struct kmr_ctl_node_facts *node,
+                           const char *id);
 
-/* One <nvpair> of the cluster's properties. */
-struct kmr_ctl_property {
-    int position; /* private */
-    char id[128], name[64], value[64];
-    bool is_plain; /* `pcs property set` would replace it. */
-};
-
-/*
- * Advances the zeroed `property` to the next one whose name is in the list
- * `names`, which has spaces between them. Returns false at the end.
- *
- * A check judges them all. Which one is in force can depend on a rule, on the
- * time, and on the release of Pacemaker that runs the scheduler.
- */
-bool kmr_ctl_facts_next_property(const struct kmr_ctl_facts *facts,
-                                 const char *names,
-                                 struct kmr_ctl_property *property);
-
-/* Reports `property`. {wanted} becomes a command that gives it `value`. */
-void kmr_ctl_facts_report_property(struct kmr_ctl_facts *facts,
-                                   const struct kmr_ctl_property *property,
-                                   const char *value);
-
-/* Returns the names of the cluster's nodes, for g_strfreev(). */
-GStrv kmr_ctl_facts_nodes(const struct kmr_ctl_facts *facts);
-
-/* Returns kemarid's view of `node`, or NULL. */
-const struct kmr_info_member *kmr_ctl_facts_member(
-    const struct kmr_ctl_facts *facts, const char *node);
-
-/* Returns true if kemarid knows that `node` only votes. */
-bool kmr_ctl_facts_only_votes(const struct kmr_ctl_facts *facts,
-                              const char *node);
-
-/* Returns a number in corosync's configuration, 0 for a text, or `unset`. */
+/* Returns a number in Corosync's configuration, 0 for a text, or `unset`. */
 long kmr_ctl_facts_corosync(const char *key, long unset);
 
-/* Returns true if corosync has a quorum device. */
+/* Returns true if Corosync has a quorum device. */
 bool kmr_ctl_facts_has_qdevice(void);
+
+/* Returns what a tool prints, or "" if it fails. Its errors are dropped. */
+const char *kmr_ctl_facts_output(const char *const *argv);
+
+/* Returns the `texts` with `separator` between them. */
+const char *kmr_ctl_facts_join(const char **texts, const char *separator);
 
 #endif

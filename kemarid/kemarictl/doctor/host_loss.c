@@ -43,7 +43,7 @@ static const struct {
 static enum effect delay_of_fencing(const struct kmr_ctl_host_loss *loss)
 {
     return loss->quorum == KMR_CTL_QUORUM_LOST ||
-                   kmr_ctl_pacemaker_fencing_is_disabled()
+                   kmr_ctl_pacemaker_lacks_fencing(loss->cluster)
                ? WAITS
                : WAITS_FOR_FENCING;
 }
@@ -60,7 +60,7 @@ static enum effect delay_of_vote(const struct kmr_ctl_host_loss *loss,
 
     KMR_INFO_EACH(voter, pair->voters) {
         const struct kmr_info_member *member =
-            KMR_INFO_FIND(loss->status->members, name, voter);
+            KMR_INFO_FIND(loss->cluster->status->members, name, voter);
 
         if (strcmp(voter, loss->node) == 0) {
             loses_voter = true;
@@ -89,7 +89,8 @@ static bool can_boot_elsewhere(const struct kmr_ctl_host_loss *loss,
 
         if (has_data && !kmr_ctl_json_is(host, "name", loss->node) &&
             kmr_ctl_json_is(host, "state", "online") &&
-            !kmr_ctl_pacemaker_is_down_on(kmr_ctl_json_str(host, "name")) &&
+            !kmr_ctl_pacemaker_is_down(loss->cluster,
+                                       kmr_ctl_json_str(host, "name")) &&
             !kmr_ctl_json_bool(host, "vote_only")) {
             return true;
         }
@@ -173,7 +174,7 @@ json_t *kmr_ctl_host_loss_predict(const struct kmr_ctl_host_loss *loss)
     enum effect worst = loses_quorum ? WAITS_FOR_FENCING : NONE;
     size_t i;
 
-    KMR_INFO_EACH(pair, loss->status->pairs) {
+    KMR_INFO_EACH(pair, loss->cluster->status->pairs) {
         enum effect effect = effect_on(loss, pair);
 
         if (effect != NONE) {

@@ -8,7 +8,7 @@
 
 #include <jansson.h>
 
-#include "common/info.h"
+#include "kemarictl/vm/cluster.h"
 
 enum kmr_ctl_quorum {
     KMR_CTL_QUORUM_UNKNOWN,
@@ -19,9 +19,9 @@ enum kmr_ctl_quorum {
 
 struct kmr_ctl_host_loss {
     const char *node;
-    enum kmr_ctl_quorum quorum;           /* without that node */
-    const struct kmr_info_status *status; /* kemarid's reply */
-    const json_t *hosts;                  /* those of the overview */
+    enum kmr_ctl_quorum quorum;            /* without that node */
+    const struct kmr_ctl_cluster *cluster; /* with kemarid's status */
+    const json_t *hosts;                   /* those of the overview */
 };
 
 /* Returns the `loss` of a host in the overview, as a new object. */

@@ -1,243 +1,206 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Assigns the conditions to the VMs, and orders them. See root_cause.h. */
+/* Assigns the findings to the VMs, and orders them. See root_cause.h. */
 #include "kemarictl/doctor/root_cause.h"
-
-#include "kemarictl/doctor/precondition.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/vm/unfinished.h"
 
 /* Within one verdict, the lower rank comes first. */
 enum rank { CAUSE, LOCAL, PLIGHT, OTHER };
 
 struct entry {
-    struct kmr_info_unmet *unmet; /* NULL if the case does not count */
-    const struct kmr_ctl_precondition *row;
-    enum kmr_ctl_condition_part part;
+    struct kmr_ctl_finding *finding; /* NULL if it does not count */
+    enum kmr_ctl_part part;
     enum rank rank;
 };
 
-static int badness(const struct kmr_info_unmet *unmet)
+static int badness(const struct entry *entry)
 {
     static const int order[] = { [KMR_CTL_OK] = 0,
                                  [KMR_CTL_WARNING] = 1,
                                  [KMR_CTL_UNKNOWN] = 2,
                                  [KMR_CTL_CRITICAL] = 3 };
 
-    return order[kmr_ctl_pair_status_verdict_parse(unmet->verdict)];
+    return order[kmr_ctl_pair_status_verdict_parse(
+        entry->finding->unmet.verdict)];
 }
 
-/* A node without quorum has a poor view of the guests' plights. */
-static enum rank rank_of(const struct entry *entry)
+static struct entry entry_of(struct kmr_ctl_finding *finding)
 {
-    if (entry->part == KMR_CTL_CONDITION_LOCAL &&
-        entry->row->severity == KMR_CTL_PRECONDITION_CRITICAL) {
-        return LOCAL;
+    struct entry entry = { .finding = finding,
+                           .rank = finding->row->is ? PLIGHT : OTHER };
+
+    kmr_ctl_order_find(finding->row->id, &entry.part);
+    /* A node without quorum has a poor view of the guests' plights. */
+    if (entry.part == KMR_CTL_PART_LOCAL &&
+        finding->row->severity == KMR_CTL_SEVERITY_CRITICAL) {
+        entry.rank = LOCAL;
     }
-    return entry->row->is ? PLIGHT : OTHER;
+    return entry;
 }
 
 static int compare(const void *a, const void *b)
 {
     const struct entry *first = a, *second = b;
-    int worse = badness(second->unmet) - badness(first->unmet);
+    int worse = badness(second) - badness(first);
 
     return worse ? worse : (int)first->rank - (int)second->rank;
 }
 
-/* GLib's sort is stable, so the order of the table decides the rest. */
-static struct kmr_info_unmet **sorted(GPtrArray *pool,
-                                      const struct entry *entries, size_t count)
+/* GLib's sort is stable, so the order of the rows decides the rest. */
+static struct kmr_ctl_finding **sorted(const struct entry *entries,
+                                       size_t count)
 {
     g_autoptr(GArray) array = g_array_new(FALSE, FALSE, sizeof(*entries));
-    struct kmr_info_unmet **list = NULL;
+    struct kmr_ctl_finding **list = NULL;
 
     for (size_t i = 0; i < count; i++) {
-        if (entries[i].unmet) {
+        if (entries[i].finding) {
             g_array_append_val(array, entries[i]);
         }
     }
     g_array_sort(array, compare);
     for (unsigned i = 0; i < array->len; i++) {
-        KMR_INFO_APPEND(pool, list,
-                        g_array_index(array, struct entry, i).unmet);
+        KMR_CTL_APPEND(list, g_array_index(array, struct entry, i).finding);
     }
     return list;
 }
 
-/* ---- The VMs that kemarid does not know ---- */
-
-static void add_stopped(struct kmr_ctl_facts *facts, const char *name)
+static struct kmr_info_unmet **diagnosis_of(const struct entry *entries,
+                                            size_t count)
 {
-    GPtrArray *pool = facts->status->pool;
-    struct kmr_info_pair pair = *kmr_ctl_pair_status_none();
+    struct kmr_info_unmet **diagnosis = NULL;
 
-    KMR_INFO_EACH(known, facts->pairs) {
-        if (g_str_equal(known->name, name) ||
-            g_str_equal(known->resource, name)) {
-            return;
-        }
+    KMR_INFO_EACH(finding, sorted(entries, count)) {
+        KMR_CTL_APPEND(diagnosis, &finding->unmet);
     }
-    pair.name = kmr_info_keep(pool, g_strdup(name));
-    pair.state = "stopped";
-    KMR_INFO_APPEND_COPY(pool, facts->pairs, pair);
-}
-
-/* Pacemaker may have failed to start a VM, or an adoption may have stopped. */
-static void add_unknown_vms(struct kmr_ctl_facts *facts)
-{
-    const json_t *operations = kmr_ctl_unfinished_cached(), *operation;
-    g_auto(GStrv) resources = kmr_ctl_pacemaker_vms();
-    size_t i;
-
-    facts->pairs = NULL;
-    KMR_INFO_EACH(pair, facts->status->pairs) {
-        KMR_INFO_APPEND(facts->status->pool, facts->pairs, pair);
-    }
-    json_array_foreach(operations, i, operation) {
-        add_stopped(facts, kmr_ctl_json_str(operation, "vm"));
-    }
-    for (char **id = resources; facts->status->present && *id; id++) {
-        add_stopped(facts, *id);
-    }
+    return diagnosis;
 }
 
 /* ---- One VM ---- */
 
-static struct kmr_info_unmet *copy(GPtrArray *pool,
-                                   const struct kmr_info_unmet *unmet)
+/* Gives the entry a finding of its own, which other VMs do not see change. */
+static void detach(struct entry *entry)
 {
-    return kmr_info_keep(pool, g_memdup2(unmet, sizeof(*unmet)));
+    entry->finding =
+        kmr_ctl_keep(g_memdup2(entry->finding, sizeof(*entry->finding)),
+                     g_free);
 }
 
 /* Returns true if the case counts for the VM even if it explains nothing. */
 static bool counts(const struct entry *entry, const struct kmr_info_pair *pair)
 {
-    if (entry->part == KMR_CTL_CONDITION_PRECONDITION) {
-        return *pair->primary.node && badness(entry->unmet) > 0;
+    if (entry->part == KMR_CTL_PART_PRECONDITION) {
+        return *pair->primary.node && badness(entry) > 0;
     }
-    return entry->part == KMR_CTL_CONDITION_LOCAL || *entry->unmet->vm;
+    return entry->part == KMR_CTL_PART_LOCAL || *entry->finding->unmet.vm;
 }
 
 /* kemarid's advice stays, unless the cause knows better. */
-static void explain(GPtrArray *pool, struct entry *cause, struct entry *plight)
+static void explain(struct entry *cause, struct entry *plight)
 {
-    bool has_own_advice =
-        (plight->row->flags & KMR_CTL_PRECONDITION_RELAYS) &&
-        !*plight->unmet->command &&
-        g_strcmp0(plight->unmet->action, plight->row->action) != 0;
-
-    if (cause->rank != CAUSE &&
-        badness(plight->unmet) >= badness(cause->unmet)) {
-        cause->unmet = copy(pool, cause->unmet);
-        cause->unmet->verdict = plight->unmet->verdict;
-        cause->unmet->impact = plight->unmet->impact;
+    if (cause->rank != CAUSE && badness(plight) >= badness(cause)) {
+        detach(cause);
+        cause->finding->unmet.verdict = plight->finding->unmet.verdict;
+        cause->finding->unmet.impact = plight->finding->unmet.impact;
     }
     cause->rank = CAUSE;
-    if (!has_own_advice ||
-        (cause->row->flags & KMR_CTL_PRECONDITION_REPLACES_ADVICE)) {
-        plight->unmet = copy(pool, plight->unmet);
-        kmr_ctl_condition_drop_action(pool, plight->unmet);
+    if (!plight->finding->relays_advice ||
+        (cause->finding->row->flags & KMR_CTL_ROW_REPLACES_ADVICE)) {
+        detach(plight);
+        kmr_ctl_condition_drop_action(plight->finding);
     }
 }
 
-static void mark_unmet(GPtrArray *pool, struct kmr_info_pair *pair,
-                       const struct entry *entry)
+static void mark_unmet(struct kmr_info_pair *pair,
+                       struct kmr_ctl_finding *finding)
 {
-    const struct kmr_ctl_precondition *row = entry->row;
+    const struct kmr_ctl_condition *row = finding->row;
     bool awaits_fencing = kmr_ctl_pair_status_needs_fencing(pair) &&
                           kmr_ctl_pair_status_is(pair, "protected");
 
-    KMR_INFO_APPEND(pool, pair->unmet, entry->unmet);
+    KMR_CTL_APPEND(pair->unmet, &finding->unmet);
     if (!pair->has_unsafe_fencing &&
         ((row->refuses & KMR_CTL_OCCASION_BOOT) ||
-         (awaits_fencing &&
-          (row->flags & KMR_CTL_PRECONDITION_STALLS_FENCING)))) {
-        KMR_INFO_SET(pair, unsafe_fencing, entry->unmet->text);
+         (awaits_fencing && (row->flags & KMR_CTL_ROW_STALLS_FENCING)))) {
+        KMR_INFO_SET(pair, unsafe_fencing, finding->unmet.text);
     }
 }
 
 /* Reduces the `entries` of all cases to those of `pair`. */
-static void diagnose_pair(GPtrArray *pool, struct kmr_info_pair *pair,
-                          struct entry *entries, size_t count)
+static void diagnose_pair(struct kmr_info_pair *pair, struct entry *entries,
+                          size_t count)
 {
     bool shared = kmr_ctl_pair_status_needs_fencing(pair);
+    const struct entry *end = entries + count;
 
     KMR_INFO_SET(pair, unmet, NULL);
-    for (struct entry *entry = entries; entry < entries + count; entry++) {
-        if (!kmr_ctl_condition_concerns(entry->unmet, pair->name, shared)) {
-            entry->unmet = NULL;
-        } else if (entry->part == KMR_CTL_CONDITION_PRECONDITION &&
+    for (struct entry *entry = entries; entry < end; entry++) {
+        if (!kmr_ctl_condition_concerns(entry->finding, pair->name, shared)) {
+            entry->finding = NULL;
+        } else if (entry->part == KMR_CTL_PART_PRECONDITION &&
                    counts(entry, pair)) {
-            mark_unmet(pool, pair, entry);
+            mark_unmet(pair, entry->finding);
         }
     }
-    for (struct entry *plight = entries; plight < entries + count; plight++) {
-        for (struct entry *cause = entries; plight->unmet && cause < plight;
+    for (struct entry *plight = entries; plight < end; plight++) {
+        for (struct entry *cause = entries; plight->finding && cause < plight;
              cause++) {
-            if (cause->unmet && (cause->row->explains & plight->row->is)) {
-                explain(pool, cause, plight);
+            if (cause->finding &&
+                (cause->finding->row->explains & plight->finding->row->is)) {
+                explain(cause, plight);
             }
         }
     }
-    for (struct entry *entry = entries; entry < entries + count; entry++) {
-        if (entry->unmet && entry->rank != CAUSE && !counts(entry, pair)) {
-            entry->unmet = NULL;
+    for (struct entry *entry = entries; entry < end; entry++) {
+        if (entry->finding && entry->rank != CAUSE && !counts(entry, pair)) {
+            entry->finding = NULL;
         }
     }
-    KMR_INFO_SET(pair, diagnosis, sorted(pool, entries, count));
+    KMR_INFO_SET(pair, diagnosis, diagnosis_of(entries, count));
     KMR_INFO_SET(pair, verdict,
                  pair->diagnosis ? pair->diagnosis[0]->verdict : "ok");
 }
 
 /* ---- The cluster ---- */
 
-struct kmr_info_unmet **kmr_ctl_root_cause_diagnose(
-    struct kmr_info_status *status, const json_t *health, json_t *survey)
+struct kmr_ctl_finding **kmr_ctl_root_cause_diagnose(
+    struct kmr_ctl_facts *facts)
 {
-    KMR_CTL_FACTS_AUTO struct kmr_ctl_facts facts =
-        kmr_ctl_condition_gather(kmr_ctl_condition_config_if_answering(),
-                                 status, status->node, survey);
-    g_autofree struct entry *all = NULL;
-    g_autofree struct entry *worst = NULL;
-    size_t count;
+    kmr_ctl_order_evaluate(facts, KMR_CTL_PART_LOCAL);
+    kmr_ctl_order_evaluate(facts, KMR_CTL_PART_PRECONDITION);
+    kmr_ctl_order_evaluate(facts, KMR_CTL_PART_INCIDENT);
 
-    facts.health = health;
-    add_unknown_vms(&facts);
-    for (int part = 0; part < KMR_CTL_CONDITION_PARTS; part++) {
-        kmr_ctl_condition_evaluate(&facts, (enum kmr_ctl_condition_part)part);
-    }
-    count = kmr_info_count(facts.unmet);
-    all = g_new0(struct entry, count + 1);
-    worst = g_new0(struct entry, count + 1);
+    size_t count = kmr_info_count(facts->findings);
+    g_autofree struct entry *all = g_new0(struct entry, count + 1);
+    g_autofree struct entry *worst = g_new0(struct entry, count + 1);
+
     for (size_t i = 0; i < count; i++) {
-        all[i].unmet = facts.unmet[i];
-        all[i].row =
-            kmr_ctl_condition_table_find(facts.unmet[i]->id, &all[i].part);
-        all[i].rank = rank_of(&all[i]);
+        all[i] = entry_of(facts->findings[i]);
     }
-    KMR_INFO_EACH(pair, facts.pairs) {
+    KMR_INFO_EACH(vm, facts->vms) {
         g_autofree struct entry *own =
             g_memdup2(all, (count + 1) * sizeof(*all));
 
-        diagnose_pair(status->pool, pair, own, count);
+        if (facts->focus && !g_str_equal(facts->focus, vm->name)) {
+            continue;
+        }
+        diagnose_pair(vm->pair, own, count);
+        kmr_ctl_advice_judge_choices(facts, vm);
+        /* Each interface shows a stale state as unknown. */
+        vm->pair->stale |= vm->cut_off;
         for (size_t i = 0; i < count; i++) {
-            if (own[i].unmet && badness(own[i].unmet) > 0 &&
-                (!worst[i].unmet || compare(&own[i], &worst[i]) < 0)) {
+            if (own[i].finding && badness(&own[i]) > 0 &&
+                (!worst[i].finding || compare(&own[i], &worst[i]) < 0)) {
                 worst[i] = own[i];
             }
         }
     }
     for (size_t i = 0; i < count; i++) {
-        if (all[i].part == KMR_CTL_CONDITION_LOCAL && !worst[i].unmet) {
+        if (all[i].part == KMR_CTL_PART_LOCAL && !worst[i].finding) {
             worst[i] = all[i];
         }
+        all[i] = worst[i].finding ? worst[i] : all[i];
     }
-    KMR_INFO_SET(status, diagnosis, sorted(status->pool, worst, count));
-    for (size_t i = 0; i < count; i++) {
-        all[i] = worst[i].unmet ? worst[i] : all[i];
-    }
-    return sorted(status->pool, all, count);
+    KMR_INFO_SET(facts->status, diagnosis, diagnosis_of(worst, count));
+    return sorted(all, count);
 }
 
 enum kmr_ctl_verdict kmr_ctl_root_cause_verdict(
@@ -252,9 +215,8 @@ const struct kmr_info_unmet *kmr_ctl_root_cause_of(
     const struct kmr_info_pair *pair)
 {
     KMR_INFO_EACH(unmet, pair->diagnosis) {
-        if (kmr_ctl_condition_table_find(pair->diagnosis[0]->id, NULL)
-                ->explains &
-            kmr_ctl_condition_table_find(unmet->id, NULL)->is) {
+        if (kmr_ctl_order_find(pair->diagnosis[0]->id, NULL)->explains &
+            kmr_ctl_order_find(unmet->id, NULL)->is) {
             return pair->diagnosis[0];
         }
     }
@@ -265,7 +227,7 @@ enum kmr_ctl_verdict kmr_ctl_root_cause_guest_verdict(
     const struct kmr_info_pair *pair)
 {
     KMR_INFO_EACH(unmet, pair->diagnosis) {
-        if (kmr_ctl_condition_table_find(unmet->id, NULL)->is) {
+        if (kmr_ctl_order_find(unmet->id, NULL)->is) {
             return kmr_ctl_pair_status_verdict_parse(unmet->verdict);
         }
     }

@@ -7,18 +7,17 @@
  * of the cluster, with the worst first, and a cause before its consequences.
  */
 
-#include "kemarictl/doctor/condition.h"
+#include "kemarictl/doctor/order.h"
 
 /*
- * Evaluates the whole table. Gives `status` and each pair its `diagnosis`, and
- * each pair its `verdict`, `unmet` and `unsafe_fencing`. The pairs' critical
- * nodes should be marked. `health` is kemarid's reply, or NULL. This takes
- * `survey`, which is this node's.
+ * Evaluates the conditions of the status. Gives the status and each pair its
+ * `diagnosis`, and each pair its `verdict`, `unmet` and `unsafe_fencing`, all as
+ * scratch values. The pairs' critical nodes should be marked.
  *
- * Returns all cases that were found, including those that concern no VM.
+ * Returns all findings, including those that concern no VM.
  */
-struct kmr_info_unmet **kmr_ctl_root_cause_diagnose(
-    struct kmr_info_status *status, const json_t *health, json_t *survey);
+struct kmr_ctl_finding **kmr_ctl_root_cause_diagnose(
+    struct kmr_ctl_facts *facts);
 
 /* Returns the verdict of a `diagnosis`, which is that of its first case. */
 enum kmr_ctl_verdict kmr_ctl_root_cause_verdict(

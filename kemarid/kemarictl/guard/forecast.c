@@ -325,6 +325,10 @@ kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)
         evidence->unscheduled = kmr_ctl_keep(error, g_free);
         return 0;
     }
+    if (!kmr_xml_child(cluster->cib, "status")) {
+        evidence->unscheduled = "the CIB's status is unknown";
+        return 0;
+    }
     struct stage anyway = { .cib = kmr_ctl_schedule_copy(cluster->cib) };
     struct stage stage = { .cib = kmr_ctl_schedule_copy(cluster->cib) };
 

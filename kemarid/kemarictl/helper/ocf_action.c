@@ -30,7 +30,6 @@
 #include "hypervisor/qmp_client.h"
 #include "kemarictl/disk/swtpm.h"
 #include "kemarictl/doctor/root_cause.h"
-#include "kemarictl/doctor/survey.h"
 #include "kemarictl/helper/off_verdict.h"
 #include "kemarictl/helper/verdict.h"
 #include "kemarictl/vm/client.h"
@@ -425,16 +424,20 @@ static int complete(const struct kmr_ctl_args *args)
  */
 static int explain(const char *vm)
 {
-    KMR_INFO_AUTO struct kmr_info_status *status =
-        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
-    const struct kmr_info_pair *pair = KMR_INFO_FIND(status->pairs, name, vm);
-    const struct kmr_info_unmet *cause;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {
+        .timeout_ms = KMR_CTL_CLIENT_TIMEOUT_MS
+    };
 
-    if (!pair) {
-        return KMR_OCF_ERR_GENERIC;
-    }
-    kmr_ctl_root_cause_diagnose(status, NULL, kmr_ctl_survey_settings());
-    cause = kmr_ctl_root_cause_of(pair);
+    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_FACTS_PARTS));
+
+    struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(&cluster);
+    auto pair = KMR_INFO_FIND(facts->status->pairs, name, vm);
+
+    facts->focus = vm;
+    kmr_ctl_root_cause_diagnose(facts);
+
+    auto cause = pair ? kmr_ctl_root_cause_of(pair) : NULL;
+
     if (!cause || g_str_equal(cause->id, "boot-failed") ||
         g_str_equal(cause->id, "operation-running")) {
         return KMR_OCF_ERR_GENERIC;

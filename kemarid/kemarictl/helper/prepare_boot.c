@@ -23,7 +23,7 @@ static kmr_err prepare_boot(const char *vm, const char *node)
     /* Each step knows whether it can do without the CIB. */
     QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
     TRY(kmr_ctl_site_record_check_boot(&cluster, vm));
-    TRY(kmr_ctl_precondition_prepare_boot(node));
+    TRY(kmr_ctl_precondition_check_boot(&cluster, node));
     if (kmr_saved_state_exists(vm)) {
         g_autofree char *path = kmr_saved_state_path(vm);
 

@@ -4,77 +4,63 @@
 
 #include <stdio.h>
 
-#include <glib.h>
-
-#include "core/ownership_record.h"
-#include "hypervisor/xmltree.h"
 #include "kemarictl/doctor/critical_nodes.h"
 #include "kemarictl/doctor/root_cause.h"
-#include "kemarictl/doctor/survey.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/vm/drained.h"
-#include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/vm/pair_status.h"
 
 #define MISSING_NAMES_MAX 3
 
-/* Either argument may be NULL. kemarid's view counts, because it is newer. */
-static const char *state_of(const struct kmr_info_member *member,
-                            const xmlNode *node)
+/* kemarid's view counts, because it is newer than Pacemaker's. */
+static const char *state_of(const struct kmr_ctl_facts *facts,
+                            const struct kmr_ctl_node_facts *node)
 {
-    const xmlNode *options =
-        kmr_xml_child(kmr_ctl_pacemaker_section("summary"), "cluster_options");
-
-    if (!member || !member->responsive) {
-        bool in_corosync =
-            member ? member->corosync : kmr_xml_prop_is(node, "online", "true");
-
-        if (in_corosync) {
+    if (!node->member.responsive) {
+        if (node->member.present
+                ? node->member.corosync
+                : kmr_xml_prop_is(node->mon, "online", "true")) {
             return "unreachable";
         }
-        return kmr_xml_prop_is(node, "unclean", "true") ? "unclean" : "offline";
+        return kmr_xml_prop_is(node->mon, "unclean", "true") ? "unclean"
+                                                             : "offline";
     }
-    if (kmr_xml_prop_is(node, "maintenance", "true") ||
-        kmr_xml_prop_is(options, "maintenance-mode", "true")) {
+    if (kmr_xml_prop_is(node->mon, "maintenance", "true") ||
+        kmr_xml_find(facts->mon,
+                     "summary/cluster_options[@maintenance-mode='true']")) {
         return "maintenance";
     }
     /* Pacemaker also calls a node standby while that is joining. */
-    if (kmr_xml_prop_is(node, "pending", "true")) {
+    if (kmr_xml_prop_is(node->mon, "pending", "true")) {
         return "pending";
     }
-    return kmr_xml_prop_is(node, "standby", "true") ? "standby" : "online";
+    return kmr_xml_prop_is(node->mon, "standby", "true") ? "standby" : "online";
 }
 
-static void add_host(json_t *hosts, const char *name,
-                     const struct kmr_info_member *member, const xmlNode *node)
+static void add_host(json_t *hosts, const struct kmr_ctl_facts *facts,
+                     const char *name)
 {
-    json_auto_t *host =
-        json_pack("{s:s, s:s, s:b, s:n, s:n}", "name", name, "state",
-                  state_of(member, node), "vote_only",
-                  member && member->vote_only, "hardware", "loss");
+    const struct kmr_ctl_node_facts *node = kmr_ctl_facts_node(facts, name);
+    json_auto_t *host = json_pack("{s:s, s:s, s:b, s:n, s:n}", "name", name,
+                                  "state", state_of(facts, node), "vote_only",
+                                  node->member.vote_only, "hardware", "loss");
 
     if (!kmr_ctl_json_find(hosts, "name", name)) {
         kmr_ctl_json_insert_by_name(hosts, host);
     }
 }
 
-static json_t *list_hosts(struct kmr_info_member **members)
+static json_t *list_hosts(const struct kmr_ctl_facts *facts)
 {
-    const xmlNode *nodes = kmr_ctl_pacemaker_section("nodes");
+    const xmlNode *nodes = kmr_xml_child(facts->mon, "nodes");
     json_t *hosts = json_array();
-    char name[KMR_NODE_MAX];
 
-    for (const xmlNode *n = nodes ? nodes->children : NULL; n; n = n->next) {
-        if (kmr_xml_prop(n, "name", name, sizeof(name)) &&
-            !kmr_xml_prop_is(n, "type", "remote")) {
-            add_host(hosts, name, KMR_INFO_FIND(members, name, name), n);
-        }
+    KMR_XML_EACH(name, nodes, "node[not(@type='remote')]/@name") {
+        add_host(hosts, facts, kmr_ctl_xml_str(name, "."));
     }
     /* kemarid also remembers nodes that were removed from the cluster. */
-    KMR_INFO_EACH(member, members) {
+    KMR_INFO_EACH(member, facts->status->members) {
         if (!nodes || member->corosync) {
-            add_host(hosts, member->name, member, NULL);
+            add_host(hosts, facts, member->name);
         }
     }
     return hosts;
@@ -89,9 +75,10 @@ static bool answers(const struct kmr_info_status *status, const char *node)
            (!member || member->responsive);
 }
 
-void kmr_ctl_hosts_sum_up(const struct kmr_info_status *status, GString *text)
+void kmr_ctl_hosts_sum_up(const struct kmr_ctl_facts *facts, GString *text)
 {
-    json_auto_t *hosts = list_hosts(status->members);
+    const struct kmr_info_status *status = facts->status;
+    json_auto_t *hosts = list_hosts(facts);
     g_autoptr(GString) names = g_string_new(NULL);
     size_t present = 0, missing = 0, i;
     const json_t *host;
@@ -120,10 +107,11 @@ void kmr_ctl_hosts_sum_up(const struct kmr_info_status *status, GString *text)
     }
 }
 
-json_t *kmr_ctl_hosts_list(const struct kmr_info_status *status,
+json_t *kmr_ctl_hosts_list(const struct kmr_ctl_facts *facts,
                            const json_t *health, const char *votes)
 {
-    json_t *hosts = list_hosts(status->members), *host;
+    const struct kmr_info_status *status = facts->status;
+    json_t *hosts = list_hosts(facts), *host;
     size_t i;
 
     json_array_foreach(hosts, i, host) {
@@ -134,14 +122,14 @@ json_t *kmr_ctl_hosts_list(const struct kmr_info_status *status,
             kmr_ctl_json_find(json_object_get(health, "nodes"), "node", name);
         struct kmr_ctl_host_loss loss = {
             .node = name,
-            .status = status,
+            .cluster = facts->cluster,
             .hosts = hosts,
-            .quorum = kmr_ctl_critical_nodes_quorum(votes, member, NULL),
+            .quorum = kmr_ctl_critical_nodes_quorum(facts, votes, member, NULL),
         };
 
         /* Without votes, Corosync may hang, and so would this question. */
         json_object_set_new(host, "draining",
-                            json_boolean(votes && *votes &&
+                            json_boolean(*votes &&
                                          kmr_ctl_drained_is_announced(name)));
         if (hardware && member && member->responsive) {
             json_object_set(host, "hardware", hardware);
@@ -153,19 +141,17 @@ json_t *kmr_ctl_hosts_list(const struct kmr_info_status *status,
     return hosts;
 }
 
-struct kmr_info_unmet **kmr_ctl_hosts_diagnose(struct kmr_info_status *status,
-                                               const json_t *health,
-                                               const char *votes)
+struct kmr_ctl_finding **kmr_ctl_hosts_diagnose(struct kmr_ctl_facts *facts,
+                                                const char *votes)
 {
     /* kemarid does not know that the resource of a failed VM is deleted. */
-    KMR_INFO_EACH(pair, status->pairs) {
-        if (kmr_ctl_pair_status_is_deleted(pair)) {
-            pair->state = "stopped";
+    KMR_INFO_EACH(vm, facts->vms) {
+        if (vm->deleted) {
+            vm->pair->state = "stopped";
         }
     }
-    kmr_ctl_critical_nodes_mark(status, votes, NULL);
-    return kmr_ctl_root_cause_diagnose(status, health,
-                                       kmr_ctl_survey_settings());
+    kmr_ctl_critical_nodes_mark(facts, votes, NULL);
+    return kmr_ctl_root_cause_diagnose(facts);
 }
 
 /* ---- A planned shutdown ---- */
@@ -215,12 +201,17 @@ static void suppose_shutdown(const struct kmr_info_status *status,
 
 void kmr_ctl_hosts_warn_of_shutdown(const char *node)
 {
-    g_autofree char *votes = kmr_ctl_critical_nodes_query_votes();
-    KMR_INFO_AUTO struct kmr_info_status *status =
-        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
+    /* This snapshot is its own, because the supposed shutdown changes it. */
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
+    const char *votes = kmr_ctl_critical_nodes_query_votes();
+
+    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_FACTS_PARTS));
+
+    const struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(&cluster);
+    const struct kmr_info_status *status = cluster.status;
     struct kmr_info_member *off = KMR_INFO_FIND(status->members, name, node);
     enum kmr_ctl_quorum quorum =
-        kmr_ctl_critical_nodes_quorum(votes, off, NULL);
+        kmr_ctl_critical_nodes_quorum(facts, votes, off, NULL);
 
     if (quorum == KMR_CTL_QUORUM_LOST || quorum == KMR_CTL_QUORUM_FATAL) {
         printf("WARNING: do not reboot %s or switch it off: the cluster would "
@@ -235,7 +226,7 @@ void kmr_ctl_hosts_warn_of_shutdown(const char *node)
     KMR_INFO_EACH(pair, status->pairs) {
         suppose_shutdown(status, pair, node);
     }
-    kmr_ctl_critical_nodes_mark(status, votes, off);
+    kmr_ctl_critical_nodes_mark(facts, votes, off);
     KMR_INFO_EACH(pair, status->pairs) {
         if (kmr_info_count(pair->critical_nodes) > 0) {
             printf("WARNING: while %s is off, one more failure would stop %s\n",

@@ -20,7 +20,6 @@
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/site_record.h"
-#include "kemarictl/vm/unfinished.h"
 #include "storage/filepoll.h"
 
 #define USAGE_TIMEOUT_MS 2000u
@@ -239,9 +238,8 @@ static void print_sites(const xmlNode *config)
     }
 }
 
-static void print_operations(const xmlNode *config)
+static void print_operations(const json_t *operations)
 {
-    json_auto_t *operations = kmr_ctl_unfinished_list(config);
     const char *name = "kemari_vm_unfinished_operation";
     const json_t *operation;
     size_t i;
@@ -325,46 +323,53 @@ static void print_state_usage(void)
     kmr_filepoll_free(poll);
 }
 
-static int metrics_main(const struct kmr_ctl_args *args)
+static void print_cluster(const struct kmr_ctl_cluster *cluster,
+                          const json_t *health)
 {
-    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
-    int err = QUIETLY(kmr_ctl_client_get_status(NULL, &status));
+    struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(cluster);
+    const struct kmr_info_status *status = cluster->status;
+    struct kmr_info_pair **pairs = NULL;
+
+    KMR_INFO_EACH(vm, facts->vms) {
+        if (vm->pair->present && !vm->deleted) {
+            KMR_CTL_APPEND(pairs, vm->pair);
+        }
+    }
+    print_flag("kemari_quorate", status->quorate,
+               "Whether this node has quorum.");
+    if (!status->vote_only) {
+        print_flag("kemari_libvirt_up", status->libvirt,
+                   "Whether libvirtd responds on this node.");
+    }
+    print_state_usage();
+    facts->health = kmr_info_health_read(kmr_ctl_task_pool(), health);
+    kmr_ctl_hosts_diagnose(facts, kmr_ctl_critical_nodes_query_votes());
+    print_vms(cluster->config, pairs);
+    print_sites(cluster->config);
+    print_operations(facts->operations);
+    print_conditions(status->diagnosis);
+}
+
+static int metrics_main(const struct kmr_ctl_args *)
+{
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {
+        .timeout_ms = KMR_CTL_CLIENT_WAIT_MS
+    };
+
+    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_FACTS_PARTS));
+
+    int err =
+        QUIETLY(kmr_ctl_cluster_require(&cluster, KMR_CTL_CLUSTER_STATUS));
     json_auto_t *health =
         kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, NULL);
 
-    (void)args;
+    print_flag("kemari_up", !err, "Whether kemarid responds on this node.");
     if (err) {
-        status = kmr_info_status_new(NULL);
-        KMR_INFO_APPEND(status->pool, status->diagnosis,
-                        kmr_ctl_condition_of_error(status->pool, err));
+        print_conditions((struct kmr_info_unmet *[]){
+            kmr_ctl_order_describe_error(err), NULL });
+    } else {
+        print_cluster(&cluster, health);
     }
-    print_flag("kemari_up", status->present,
-               "Whether kemarid responds on this node.");
-    if (status->present) {
-        KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
-        struct kmr_info_pair **pairs = NULL;
-        g_autofree char *votes = kmr_ctl_critical_nodes_query_votes();
-
-        KMR_INFO_EACH(pair, status->pairs) {
-            if (!kmr_ctl_pair_status_is_deleted(pair)) {
-                KMR_INFO_APPEND(status->pool, pairs, pair);
-            }
-        }
-        status->pairs = pairs;
-        print_flag("kemari_quorate", status->quorate,
-                   "Whether this node has quorum.");
-        if (!status->vote_only) {
-            print_flag("kemari_libvirt_up", status->libvirt,
-                       "Whether libvirtd responds on this node.");
-        }
-        print_state_usage();
-        QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
-        kmr_ctl_hosts_diagnose(status, health, votes);
-        print_vms(cluster.config, pairs);
-        print_sites(cluster.config);
-        print_operations(cluster.config);
-    }
-    print_conditions(status->diagnosis);
     if (health) {
         print_nodes(json_object_get(health, "nodes"));
     }

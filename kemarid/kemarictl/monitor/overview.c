@@ -16,7 +16,6 @@
 #include <glib.h>
 
 #include "common/clock.h"
-#include "common/ipc.h"
 #include "kemarictl/doctor/critical_nodes.h"
 #include "kemarictl/doctor/root_cause.h"
 #include "kemarictl/monitor/diagnosis_text.h"
@@ -28,19 +27,17 @@
 #include "kemarictl/util/output.h"
 #include "kemarictl/util/reading.h"
 #include "kemarictl/util/timestamp.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/last_backup.h"
-#include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/vm/unfinished.h"
 
 #define PUBLISHED_DIR "/run/kemari-overview"
 #define PUBLISHED_FILE PUBLISHED_DIR "/overview.json"
 #define INTERVAL_MS 2000
 #define AGE_MAX_MS 10000u
-#define TIMEOUT_S 3 /* for each source */
-#define PACEMAKER_AGE_MAX_S 5
+#define TIMEOUT_MS 3000    /* for each source */
+#define PACEMAKER_ROUNDS 3 /* The publisher asks it once in so many. */
+#define PACEMAKER_PARTS (KMR_CTL_CLUSTER_CONFIG | KMR_CTL_CLUSTER_MON)
 #define INCIDENTS_MAX 200
 
 /* ---- Collecting ---- */
@@ -65,17 +62,20 @@ static void append_condition(json_t *object, const struct kmr_info_unmet *unmet)
                           kmr_info_unmet_write(unmet));
 }
 
-/* The condition is the row `id`, or else that of kemarid's -errno `err`. */
-static json_t *new_failure(const char *problem, const char *id, int err)
+static json_t *new_failure(const char *problem,
+                           const struct kmr_info_unmet *unmet)
 {
-    g_autoptr(GPtrArray) pool = g_ptr_array_new_with_free_func(g_free);
-    const struct kmr_info_unmet *unmet =
-        id ? kmr_ctl_condition_new(pool, id, &(struct kmr_ctl_case){ 0 })
-           : kmr_ctl_condition_of_error(pool, err);
     json_t *overview = new_overview(problem, unmet->cause);
 
     append_condition(overview, unmet);
     return overview;
+}
+
+static json_t *new_stale(void)
+{
+    return new_failure("stale",
+                       kmr_ctl_order_describe("overview-stale",
+                                              (struct kmr_ctl_case){}));
 }
 
 static uint64_t age_ms(const json_t *overview)
@@ -88,7 +88,7 @@ static void set_string(json_t *object, const char *key, const char *value)
     json_object_set_new(object, key, json_string(value));
 }
 
-static void annotate_pair(const struct kmr_info_status *status,
+static void annotate_pair(const struct kmr_ctl_facts *facts,
                           struct kmr_info_pair *pair)
 {
     static const char *const targets[] = {
@@ -98,25 +98,22 @@ static void annotate_pair(const struct kmr_info_status *status,
         [KMR_CTL_TARGET_NONPROMOTABLE] = "non-promotable",
         [KMR_CTL_TARGET_PROMOTABLE] = "promotable",
     };
-    const char *note = kmr_info_keep(status->pool, kmr_ctl_summary_note(pair));
-    time_t backup = kmr_ctl_last_backup_get(pair->name);
-    /* The other nodes may have quorum, and may have moved on. */
-    bool is_certain = status->quorate ||
-                      kmr_ctl_pair_status_is(pair, "holding") ||
-                      (g_str_equal(pair->primary.node, status->node) &&
-                       !kmr_ctl_pair_status_is(pair, "protected"));
+    const struct kmr_ctl_vm_facts *vm =
+        KMR_INFO_FIND(facts->vms, name, pair->name);
 
-    if (!is_certain || pair->stale) {
+    /* Without quorum, even a disabled VM may have been started elsewhere. */
+    if (pair->stale || (!facts->status->quorate && !vm->wanted)) {
         pair->state = "unknown";
     }
-    KMR_INFO_SET(pair, note, note);
-    KMR_INFO_SET(pair, target, targets[kmr_ctl_pacemaker_target(pair)]);
-    KMR_INFO_SET(pair, last_backup, backup);
+    KMR_INFO_SET(pair, note, kmr_ctl_summary_note(facts->config, pair));
+    KMR_INFO_SET(pair, target, targets[vm->target]);
+    KMR_INFO_SET(pair, last_backup,
+                 kmr_ctl_last_backup_time(facts->config, pair->name));
 }
 
 /* The VMs that are not protected explain any other outage. */
 static void diagnose_hosts(struct kmr_info_status *status, json_t *hosts,
-                           struct kmr_info_unmet **all)
+                           struct kmr_ctl_finding **all)
 {
     bool is_ok = !status->diagnosis;
     json_t *host;
@@ -132,30 +129,28 @@ static void diagnose_hosts(struct kmr_info_status *status, json_t *hosts,
         json_object_set_new(host, "diagnosis", json_array());
         if (is_ok && kmr_ctl_json_is(loss, "verdict", "critical")) {
             struct kmr_info_unmet *unmet =
-                kmr_ctl_condition_new(status->pool, "outage-on-failure",
-                                      &outage);
+                kmr_ctl_order_describe("outage-on-failure", outage);
 
             KMR_INFO_APPEND(status->pool, status->diagnosis, unmet);
             append_condition(host, unmet);
         }
-        KMR_INFO_EACH(unmet, all) {
-            if (g_str_equal(unmet->node, outage.node)) {
-                append_condition(host, unmet);
+        KMR_INFO_EACH(finding, all) {
+            if (g_str_equal(finding->unmet.node, outage.node)) {
+                append_condition(host, &finding->unmet);
             }
         }
     }
 }
 
-static json_t *describe(struct kmr_info_status *status, const json_t *health,
+static json_t *describe(struct kmr_ctl_facts *facts, const json_t *health,
                         const char *votes)
 {
-    bool quorate = status->quorate;
-    json_t *overview = new_overview(quorate ? NULL : "no-quorum", "");
-    struct kmr_info_unmet **all = kmr_ctl_hosts_diagnose(status, health, votes);
-    json_t *hosts = kmr_ctl_hosts_list(status, health, votes);
-    struct kmr_info_pair **pairs = kmr_ctl_summary_pairs(status, false);
-    struct kmr_ctl_summary summary = kmr_ctl_summary_get(status, pairs);
-    bool has_pacemaker = kmr_ctl_pacemaker_section("resources") != NULL;
+    struct kmr_info_status *status = facts->status;
+    json_t *overview = new_overview(status->quorate ? NULL : "no-quorum", "");
+    struct kmr_ctl_finding **all = kmr_ctl_hosts_diagnose(facts, votes);
+    json_t *hosts = kmr_ctl_hosts_list(facts, health, votes);
+    struct kmr_info_pair **pairs = kmr_ctl_summary_pairs(facts, false);
+    struct kmr_ctl_summary summary = kmr_ctl_summary_get(facts, pairs);
 
     diagnose_hosts(status, hosts, all);
     if (summary.verdict == KMR_CTL_OK && status->diagnosis) {
@@ -167,7 +162,7 @@ static json_t *describe(struct kmr_info_status *status, const json_t *health,
         append_condition(overview, unmet);
     }
     KMR_INFO_EACH(pair, pairs) {
-        annotate_pair(status, pair);
+        annotate_pair(facts, pair);
         json_array_append_new(json_object_get(overview, "pairs"),
                               kmr_info_pair_write(pair));
     }
@@ -176,68 +171,64 @@ static json_t *describe(struct kmr_info_status *status, const json_t *health,
     set_string(overview, "verdict",
                kmr_ctl_pair_status_verdict_text(summary.verdict));
     set_string(overview, "summary", summary.text);
-    json_object_set_new(overview, "pacemaker", json_boolean(has_pacemaker));
+    json_object_set_new(overview, "pacemaker",
+                        json_boolean(facts->mon != NULL));
     json_object_set_new(overview, "counts",
                         json_pack("{s:i, s:i, s:i}", "expected",
                                   summary.expected, "protected",
                                   summary.protected, "down", summary.down));
     json_object_set_new(overview, "hosts", hosts);
-    json_object_set(overview, "operations", kmr_ctl_unfinished_cached());
+    json_object_set(overview, "operations", facts->operations);
     return overview;
 }
 
-/* Gets kemarid's reply, whatever its exit status is. Returns 0 or -errno. */
-static int query(const char *command, json_t **ret_reply)
-{
-    g_autofree char *out = NULL, *err = NULL;
-    int code = kmr_ipc_call(1, &command, TIMEOUT_S * 1000, &out, &err);
 
-    if (code < 0) {
-        return code;
+/* The status comes last, so that a slow source does not make it old. */
+static json_t *collect(struct kmr_ctl_cluster *cluster, unsigned parts)
+{
+    KMR_CTL_SCRATCH_SCOPE;
+
+    QUIETLY(kmr_ctl_cluster_load(cluster, parts));
+
+    const char *votes = kmr_ctl_critical_nodes_query_votes();
+    json_auto_t *health = kmr_ctl_client_query("health", TIMEOUT_MS, NULL);
+    json_auto_t *incidents =
+        health ? kmr_ctl_history_recent_json(INCIDENTS_MAX) : NULL;
+    int err = QUIETLY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_STATUS));
+
+    if (err) {
+        return new_failure(err == -ENOTCONN ? "no-kemarid" : "no-answer",
+                           kmr_ctl_order_describe_error(err));
     }
-    *ret_reply = json_loads(out, 0, NULL);
-    return *ret_reply ? 0 : -EBADMSG;
+    struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(cluster);
+
+    facts->health = kmr_info_health_read(kmr_ctl_task_pool(), health);
+
+    json_auto_t *overview = describe(facts, health, votes);
+
+    json_object_set(overview, "incidents", incidents);
+    return age_ms(overview) > AGE_MAX_MS ? new_stale() : json_incref(overview);
 }
 
-json_t *kmr_ctl_overview_collect(void)
+json_t *kmr_ctl_overview_collect(struct kmr_ctl_cluster *cluster)
 {
-    json_auto_t *incidents = NULL, *health = NULL, *reply = NULL;
-    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
-    json_auto_t *overview = NULL;
-    g_autofree char *votes = NULL;
-    int err;
-
-    kmr_ctl_cib_share_queries();
-    /* The status comes last, so that a slow source does not make it old. */
-    kmr_ctl_pacemaker_refresh(PACEMAKER_AGE_MAX_S, TIMEOUT_S);
-    kmr_ctl_unfinished_cached();
-    votes = kmr_ctl_critical_nodes_query_votes();
-    if ((err = query("health", &health)) == 0) {
-        incidents = kmr_ctl_history_recent_json(INCIDENTS_MAX);
-        err = query("status", &reply);
-    }
-    if (err) {
-        return new_failure(err == -ENOTCONN ? "no-kemarid" : "no-answer", NULL,
-                           err);
-    }
-    status = kmr_info_status_new(reply);
-    overview = describe(status, health, votes);
-    json_object_set(overview, "incidents", incidents);
-    return age_ms(overview) > AGE_MAX_MS
-               ? new_failure("stale", "overview-stale", 0)
-               : json_incref(overview);
+    return collect(cluster, PACEMAKER_PARTS);
 }
 
 /* ---- The published file ---- */
 
 static int publish_forever(void)
 {
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = { .timeout_ms =
+                                                                TIMEOUT_MS };
     g_autoptr(GError) error = NULL;
 
     umask(022);
     mkdir(PUBLISHED_DIR, 0755); /* The write reports any failure. */
-    while (true) {
-        json_auto_t *overview = kmr_ctl_overview_collect();
+    for (unsigned round = 0;; round++) {
+        json_auto_t *overview =
+            collect(&cluster,
+                    round % PACEMAKER_ROUNDS == 0 ? PACEMAKER_PARTS : 0);
         g_autofree char *text = json_dumps(overview, JSON_COMPACT);
 
         if (!g_file_set_contents(PUBLISHED_FILE, text, -1, &error)) {
@@ -253,10 +244,12 @@ static json_t *read_published(void)
     json_auto_t *overview = json_load_file(PUBLISHED_FILE, 0, NULL);
 
     if (!overview) {
-        return new_failure("not-published", "overview-not-published", 0);
+        return new_failure("not-published",
+                           kmr_ctl_order_describe("overview-not-published",
+                                                  (struct kmr_ctl_case){}));
     }
     if (age_ms(overview) > AGE_MAX_MS) {
-        return new_failure("stale", "overview-stale", 0);
+        return new_stale();
     }
     return json_incref(overview);
 }
@@ -291,13 +284,15 @@ static void print_text(const json_t *overview)
 
 static int overview_main(const struct kmr_ctl_args *args)
 {
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = { .timeout_ms =
+                                                                TIMEOUT_MS };
     json_auto_t *overview = NULL;
 
     if (kmr_ctl_command_flag(args, "--publish")) {
         return publish_forever();
     }
     overview = geteuid() == 0 || kmr_ctl_reading_is_member()
-                   ? kmr_ctl_overview_collect()
+                   ? kmr_ctl_overview_collect(&cluster)
                    : read_published();
     json_object_set_new(overview, "age_ms",
                         json_integer((json_int_t)age_ms(overview)));

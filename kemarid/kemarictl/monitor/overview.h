@@ -6,10 +6,13 @@
 
 #include <jansson.h>
 
+#include "kemarictl/vm/cluster.h"
+
 /*
- * Returns a new overview (docs/interfaces.md). A failure is reported in its
- * member `problem`. This needs root, and can block for several seconds.
+ * Loads `cluster`, and returns a new overview of it (docs/interfaces.md). A
+ * failure is reported in its member `problem`. This needs root, and can block
+ * for several seconds.
  */
-json_t *kmr_ctl_overview_collect(void);
+json_t *kmr_ctl_overview_collect(struct kmr_ctl_cluster *cluster);
 
 #endif

@@ -8,13 +8,10 @@
  * replica is one node's copy of the VM's disks.
  */
 #include <poll.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-
-#include <glib.h>
 
 #include "kemarictl/doctor/critical_nodes.h"
 #include "kemarictl/doctor/root_cause.h"
@@ -23,39 +20,47 @@
 #include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/output.h"
+#include "kemarictl/util/program.h"
 #include "kemarictl/util/terminal.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/util/wrap.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/last_backup.h"
-#include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/site_record.h"
-#include "kemarictl/vm/unfinished.h"
-#include "kemarictl/vm/vm.h"
 
+#define TIMEOUT_MS KMR_CTL_CLIENT_WAIT_MS /* for each source */
 #define WATCH_INTERVAL_MS 1000
+#define WATCH_PACEMAKER_ROUNDS 5 /* It is asked once in so many. */
 #define CLEAR_SCREEN "\033[H\033[2J"
 
-/* Formats the time of the last state change, or "" if it is unknown. */
-static void format_since(const struct kmr_info_pair *pair, char *ret_text,
-                         size_t size)
+/* Returns the time of the last state change, or "" if it is unknown. */
+static const char *since_of(const struct kmr_info_pair *pair)
 {
-    const char *stamp = pair->since;
+    char text[32] = "";
 
-    ret_text[0] = '\0';
-    if (*stamp) {
-        kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(stamp), ret_text,
-                                 size);
+    if (*pair->since) {
+        kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(pair->since), text,
+                                 sizeof(text));
     }
+    return kmr_ctl_text("%s", text);
+}
+
+/* kemarid records a stop at the kill, but hung storage keeps QEMU alive. */
+static const char *state_of(const struct kmr_info_pair *pair)
+{
+    return kmr_ctl_pair_status_has_stuck_qemu(pair)
+               ? "stopping"
+               : kmr_ctl_pair_status_state(pair);
 }
 
 /* Prints a line for `vm`, or else for each VM, that has a second site. */
-static void print_sites(const char *vm)
+static void print_sites(const xmlNode *config, const char *vm)
 {
-    const json_t *records = kmr_ctl_site_record_cached(), *record;
+    json_auto_t *records = kmr_ctl_site_record_list(config);
+    const json_t *record;
     size_t i;
 
     json_array_foreach(records, i, record) {
@@ -221,15 +226,16 @@ static void print_transport(const struct kmr_info_pair *pair)
 }
 
 /* The first line is like "vm0: protected since 14:02:11 (node1 -> node2)". */
-static void print_details(const struct kmr_info_pair *pair)
+static void print_details(const xmlNode *config,
+                          const struct kmr_info_pair *pair)
 {
     const char *primary = pair->primary.node;
     const char *standby = pair->standby.node;
     const char *unmanaged = pair->unmanaged_on;
     const char *name = kmr_ctl_domain_name(pair->name);
-    char when[32];
+    const char *backup = kmr_ctl_summary_backup_age(config, pair->name);
 
-    printf("%s: %s", name, kmr_ctl_pair_status_state(pair));
+    printf("%s: %s", name, state_of(pair));
     if (has_progress(pair)) {
         long long left_s = pair->left_s;
 
@@ -240,9 +246,8 @@ static void print_details(const struct kmr_info_pair *pair)
             printf(" (about %lld s left)", left_s);
         }
     }
-    format_since(pair, when, sizeof(when));
-    if (*when) {
-        printf(" since %s", when);
+    if (*since_of(pair)) {
+        printf(" since %s", since_of(pair));
     }
     if (*primary) {
         printf(" (%s%s%s)", primary, *standby ? " -> " : "", standby);
@@ -272,8 +277,8 @@ static void print_details(const struct kmr_info_pair *pair)
         printf("  %-9s reserved: only the primary can write\n", "disks");
     }
     print_verify(pair);
-    if (kmr_ctl_last_backup_age(pair->name, when, sizeof(when))) {
-        printf("  %-9s %s\n", "backup", when);
+    if (backup) {
+        printf("  %-9s %s\n", "backup", backup);
     }
     if (pair->checkpoints > 0) {
         printf("  %-9s %lld checkpoints, the last one %lld ms ago\n", "engine",
@@ -291,21 +296,9 @@ static void print_details(const struct kmr_info_pair *pair)
 
 enum column { VM, STATE, RUNS_ON, STANDBY, LAG, SINCE, NOTE, COLUMNS };
 
-static const char *const titles[COLUMNS] = { "VM",      "STATE", "RUNS ON",
-                                             "STANDBY", "LAG",   "SINCE",
-                                             "NOTE" };
-
-#define CELL_MAX 512
-
-G_GNUC_PRINTF(2, 3)
-static void set_cell(char *ret_text, const char *format, ...)
-{
-    va_list args;
-
-    va_start(args, format);
-    vsnprintf(ret_text, CELL_MAX, format, args);
-    va_end(args);
-}
+struct row {
+    const char *cells[COLUMNS];
+};
 
 static int width_of(const char *text)
 {
@@ -320,188 +313,107 @@ static const char *label_of(const struct kmr_info_pair *pair)
     return width_of(name) <= width_of(pair->name) ? name : pair->name;
 }
 
-static void fill_row(const struct kmr_info_pair *pair,
-                     char (*ret_cells)[CELL_MAX])
+static struct row row_of(const xmlNode *config,
+                         const struct kmr_info_pair *pair)
 {
-    /* What is not OK has more room below the table. */
-    g_autofree char *note =
-        kmr_ctl_root_cause_verdict(pair->diagnosis) == KMR_CTL_OK
-            ? kmr_ctl_summary_note(pair)
-            : g_strdup(pair->diagnosis[0]->id);
+    bool is_ok = kmr_ctl_root_cause_verdict(pair->diagnosis) == KMR_CTL_OK;
 
-    set_cell(ret_cells[VM], "%s", label_of(pair));
-    if (has_progress(pair)) {
-        set_cell(ret_cells[STATE], "%s %lld%%", kmr_ctl_pair_status_state(pair),
-                 pair->progress);
-    } else {
-        set_cell(ret_cells[STATE], "%s", kmr_ctl_pair_status_state(pair));
-    }
-    set_cell(ret_cells[RUNS_ON], "%s", pair->primary.node);
-    set_cell(ret_cells[STANDBY], "%s", pair->standby.node);
-    ret_cells[LAG][0] = '\0';
-    if (kmr_ctl_pair_status_is(pair, "protected")) {
-        set_cell(ret_cells[LAG], "%lld ms", pair->lag_ms);
-    }
-    format_since(pair, ret_cells[SINCE], CELL_MAX);
-    set_cell(ret_cells[NOTE], "%s", note);
+    return (struct row){ {
+        [VM] = label_of(pair),
+        [STATE] = has_progress(pair) ? kmr_ctl_text("%s %lld%%", state_of(pair),
+                                                    pair->progress)
+                                     : state_of(pair),
+        [RUNS_ON] = pair->primary.node,
+        [STANDBY] = pair->standby.node,
+        [LAG] = kmr_ctl_pair_status_is(pair, "protected")
+                    ? kmr_ctl_text("%lld ms", pair->lag_ms)
+                    : "",
+        [SINCE] = since_of(pair),
+        /* What is not OK has more room below the table. */
+        [NOTE] =
+            is_ok ? kmr_ctl_summary_note(config, pair) : pair->diagnosis[0]->id,
+    } };
 }
 
-static void widen_columns(int *widths, const struct kmr_info_pair *pair)
+/* A note that does not fit gets its own line, but its title does not. */
+static void print_row(const int *widths, const struct row *row, bool is_title)
 {
-    char cells[COLUMNS][CELL_MAX];
-
-    fill_row(pair, cells);
-    for (int i = 0; i < NOTE; i++) {
-        int width = width_of(cells[i]);
-
-        widths[i] = width > widths[i] ? width : widths[i];
-    }
-}
-
-/* Prints the row of `pair`, or the column titles if `pair` is NULL. */
-static void print_row(const int *widths, const struct kmr_info_pair *pair)
-{
-    char cells[COLUMNS][CELL_MAX], line[COLUMNS * (CELL_MAX + 2)];
-    const char *note = pair ? cells[NOTE] : titles[NOTE];
+    g_autoptr(GString) line = g_string_new(NULL);
+    const char *note = row->cells[NOTE];
     unsigned columns = kmr_ctl_terminal_columns();
-    size_t used = 0;
 
-    if (pair) {
-        fill_row(pair, cells);
-    }
     for (int i = 0; i < NOTE; i++) {
-        const char *cell = pair ? cells[i] : titles[i];
-
-        used += (size_t)sprintf(line + used, "%s%*s  ", cell,
-                                widths[i] - width_of(cell), "");
+        g_string_append_printf(line, "%s%*s  ", row->cells[i],
+                               widths[i] - width_of(row->cells[i]), "");
     }
-    if (*note && (columns == 0 || used + strlen(note) <= columns)) {
-        printf("%s%s\n", line, note);
+    if (*note && (columns == 0 || line->len + strlen(note) <= columns)) {
+        printf("%s%s\n", line->str, note);
         return;
     }
-    puts(g_strchomp(line));
-    if (pair && *note) {
+    puts(g_strchomp(line->str));
+    if (*note && !is_title) {
         printf("  %s\n", note);
     }
 }
 
-static enum kmr_ctl_verdict print_table(const struct kmr_info_status *status,
+static void print_rows(const xmlNode *config, struct kmr_info_pair **pairs)
+{
+    struct row titles = { { "VM", "STATE", "RUNS ON", "STANDBY", "LAG", "SINCE",
+                            "NOTE" } };
+    struct row **rows = NULL;
+    int widths[COLUMNS] = { 0 };
+
+    KMR_CTL_APPEND(rows, &titles);
+    KMR_INFO_EACH(pair, pairs) {
+        struct row row = row_of(config, pair);
+
+        KMR_CTL_APPEND_COPY(rows, row);
+    }
+    KMR_INFO_EACH(row, rows) {
+        for (int i = 0; i < NOTE; i++) {
+            widths[i] = MAX(widths[i], width_of(row->cells[i]));
+        }
+    }
+    KMR_INFO_EACH(row, rows) {
+        print_row(widths, row, row == &titles);
+    }
+}
+
+static enum kmr_ctl_verdict print_table(const struct kmr_ctl_facts *facts,
                                         bool all)
 {
-    struct kmr_info_pair **pairs = kmr_ctl_summary_pairs(status, all);
-    size_t shown = kmr_info_count(pairs);
-    size_t deleted = kmr_info_count(status->pairs) - shown;
-    struct kmr_ctl_summary summary = kmr_ctl_summary_get(status, pairs);
-    int widths[COLUMNS] = { 0 };
+    struct kmr_info_pair **pairs = kmr_ctl_summary_pairs(facts, all);
+    size_t deleted =
+        kmr_info_count(facts->status->pairs) - kmr_info_count(pairs);
+    struct kmr_ctl_summary summary = kmr_ctl_summary_get(facts, pairs);
 
     kmr_ctl_summary_print(kmr_ctl_pair_status_verdict_text(summary.verdict),
                           summary.text);
-    KMR_INFO_EACH(pair, pairs) {
-        widen_columns(widths, pair);
-    }
-    for (int i = 0; i < COLUMNS; i++) {
-        int width = (int)strlen(titles[i]);
-
-        widths[i] = width > widths[i] ? width : widths[i];
-    }
-    if (shown > 0) {
-        print_row(widths, NULL);
-    }
-    KMR_INFO_EACH(pair, pairs) {
-        print_row(widths, pair);
+    if (pairs) {
+        print_rows(facts->config, pairs);
     }
     if (deleted > 0) {
         printf("(%zu without a resource not shown; use --all)\n", deleted);
     }
-    print_sites(NULL);
-    kmr_ctl_diagnosis_text_print(status->diagnosis, pairs);
+    print_sites(facts->config, NULL);
+    kmr_ctl_diagnosis_text_print(facts->status->diagnosis, pairs);
     return summary.verdict;
 }
 
 /* ---- The commands ---- */
 
-static void diagnose(struct kmr_info_status *status)
+/* kemarid knows no VM until Pacemaker has told it of that. */
+static int explain_unknown(const struct kmr_ctl_facts *facts, const char *name)
 {
-    g_autofree char *votes = kmr_ctl_critical_nodes_query_votes();
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+    struct kmr_info_unmet **diagnosis = facts->status->diagnosis;
 
-    kmr_ctl_hosts_diagnose(status, NULL, votes);
-}
-
-static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
-{
-    const char *vm = args->operands[0];
-    KMR_INFO_AUTO struct kmr_info_status *status = kmr_info_status_new(reply);
-    struct kmr_info_pair *pair =
-        vm ? KMR_INFO_FIND(status->pairs, name, vm) : NULL;
-
-    diagnose(status);
-    if (!pair) {
-        return print_table(status, kmr_ctl_command_flag(args, "--all"));
-    }
-    print_details(pair);
-    print_sites(vm);
-    kmr_ctl_diagnosis_text_print(pair->diagnosis,
-                                 (struct kmr_info_pair *[]){ pair, NULL });
-    return kmr_ctl_root_cause_verdict(pair->diagnosis);
-}
-
-/* This is optional, because JSON and XML otherwise never wait for Pacemaker. */
-static void add_from_pacemaker(json_t *reply)
-{
-    KMR_INFO_AUTO struct kmr_info_status *status = kmr_info_status_new(reply);
-
-    KMR_INFO_EACH(pair, status->pairs) {
-        KMR_INFO_SET(pair, last_backup, kmr_ctl_last_backup_get(pair->name));
-    }
-    status->sites = kmr_ctl_site_record_cached();
-    status->has_sites = status->sites != NULL;
-    status->operations = kmr_ctl_unfinished_cached();
-    status->has_operations = status->operations != NULL;
-    diagnose(status);
-    json_object_update_new(reply, kmr_info_status_write(status));
-    kmr_ctl_domain_add_names(reply);
-}
-
-static int request_status(const struct kmr_ctl_args *args,
-                          kmr_ctl_client_printer print_text)
-{
-    bool full = kmr_ctl_command_flag(args, "--full") ||
-                kmr_ctl_command_flag(args, "--backups");
-
-    if (full || args->format == KMR_CTL_TEXT) {
-        kmr_ctl_pacemaker_prefetch();
-    }
-    kmr_ctl_cib_share_queries();
-    return kmr_ctl_client_request_amended(args, KMR_CTL_CLIENT_TIMEOUT_MS,
-                                          full && args->format != KMR_CTL_TEXT
-                                              ? add_from_pacemaker
-                                              : kmr_ctl_domain_add_names,
-                                          print_text);
-}
-
-/* kemarid answers "no such VM" until Pacemaker has told it of the VM. */
-static int explain_unknown(const char *name)
-{
-    KMR_INFO_AUTO struct kmr_info_status *status =
-        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
-    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
-    struct kmr_info_unmet **diagnosis = NULL;
-
-    if (KMR_INFO_FIND(status->pairs, name, name)) {
-        return KMR_CTL_WARNING; /* That has the same number as a failure. */
-    }
-    diagnose(status);
-    KMR_INFO_EACH(unmet, status->diagnosis) {
-        if (!*unmet->vm || g_str_equal(unmet->vm, name)) {
-            KMR_INFO_APPEND(status->pool, diagnosis, unmet);
-        }
-    }
     if (KMR_INFO_FIND(diagnosis, vm, name)) {
         kmr_ctl_diagnosis_text_print(diagnosis, NULL);
         return kmr_ctl_root_cause_verdict(diagnosis);
     }
-    if (QUIETLY(kmr_ctl_definition_load(kmr_ctl_former()->config, name,
-                                        &vm.definition)) == 0) {
+    if (QUIETLY(kmr_ctl_definition_load(facts->config, name, &definition)) ==
+        0) {
         printf(
             "%s is only defined so far; to boot it, run: kemarictl start %s\n",
             name, name);
@@ -509,56 +421,147 @@ static int explain_unknown(const char *name)
     return KMR_CTL_FAILED;
 }
 
-static void print_error(int err)
+static int print_text(const struct kmr_ctl_facts *facts, bool all)
 {
-    g_autoptr(GPtrArray) pool = g_ptr_array_new_with_free_func(g_free);
-    struct kmr_info_unmet *diagnosis[] = {
-        kmr_ctl_condition_of_error(pool, err), NULL
-    };
+    if (!facts->focus) {
+        return print_table(facts, all);
+    }
+    struct kmr_info_pair *pair =
+        KMR_INFO_FIND(facts->status->pairs, name, facts->focus);
 
-    kmr_ctl_summary_print(diagnosis[0]->verdict, diagnosis[0]->cause);
-    kmr_ctl_diagnosis_text_print(diagnosis, NULL);
+    if (!pair) {
+        return explain_unknown(facts, facts->focus);
+    }
+    print_details(facts->config, pair);
+    print_sites(facts->config, pair->name);
+    kmr_ctl_diagnosis_text_print(pair->diagnosis,
+                                 (struct kmr_info_pair *[]){ pair, NULL });
+    return kmr_ctl_root_cause_verdict(pair->diagnosis);
+}
+
+static void print_full(const struct kmr_ctl_facts *facts,
+                       enum kmr_ctl_format format)
+{
+    struct kmr_info_status status = *facts->status;
+    json_auto_t *sites = kmr_ctl_site_record_list(facts->config);
+
+    status.pairs = NULL;
+    KMR_INFO_EACH(pair, facts->status->pairs) {
+        if (!facts->focus || g_str_equal(pair->name, facts->focus)) {
+            KMR_INFO_SET(pair, last_backup,
+                         kmr_ctl_last_backup_time(facts->config, pair->name));
+            KMR_CTL_APPEND(status.pairs, pair);
+        }
+    }
+    if (facts->config) {
+        KMR_INFO_SET(&status, sites, sites);
+        KMR_INFO_SET(&status, operations, facts->operations);
+    }
+    json_auto_t *reply = kmr_info_status_write(&status);
+
+    kmr_ctl_domain_add_names(reply);
+    kmr_ctl_output_print(reply, format);
+}
+
+/* Asks for a VM that the status lacks, so that kemarid can say why. */
+static kmr_err ask_for(struct kmr_ctl_cluster *cluster, const char *vm)
+{
+    json_auto_t *reply = NULL;
+
+    TRY(kmr_ctl_client_call(KMR_ARGV("status", vm), TIMEOUT_MS, &reply));
+
+    g_autofree char *text = json_dumps(reply, JSON_COMPACT);
+
+    return kmr_ctl_cluster_parse(cluster, NULL, NULL, text);
+}
+
+/*
+ * Loads `parts`, and prints the status. Returns the -errno of a request, or 1
+ * for an unknown VM. `ret_verdict` gets the exit status.
+ */
+static int show(const struct kmr_ctl_args *args,
+                struct kmr_ctl_cluster *cluster, unsigned parts,
+                int *ret_verdict)
+{
+    KMR_CTL_SCRATCH_SCOPE;
+    const char *vm = args->operands[0];
+
+    /* Unless they are asked to, JSON and XML never wait for Pacemaker. */
+    if (args->format != KMR_CTL_TEXT && !kmr_ctl_command_flag(args, "--full") &&
+        !kmr_ctl_command_flag(args, "--backups")) {
+        *ret_verdict =
+            kmr_ctl_client_request_amended(args, KMR_CTL_CLIENT_TIMEOUT_MS,
+                                           kmr_ctl_domain_add_names, NULL);
+        return *ret_verdict;
+    }
+    QUIETLY(kmr_ctl_cluster_load(cluster, parts));
+
+    int err = kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_STATUS);
+
+    if (!err && vm && !KMR_INFO_FIND(cluster->status->pairs, name, vm)) {
+        err = ask_for(cluster, vm);
+    }
+    if (err < 0) {
+        return err;
+    }
+    *ret_verdict = kmr_ctl_error_report(err);
+
+    struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(cluster);
+
+    facts->focus = vm;
+    kmr_ctl_hosts_diagnose(facts, kmr_ctl_critical_nodes_query_votes());
+    if (args->format == KMR_CTL_TEXT) {
+        *ret_verdict = print_text(facts, kmr_ctl_command_flag(args, "--all"));
+    } else if (!err) {
+        print_full(facts, args->format);
+    }
+    return err;
 }
 
 static int status_main(const struct kmr_ctl_args *args)
 {
-    const char *vm = args->operands[0];
-    int result = request_status(args, print_status);
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = { .timeout_ms =
+                                                                TIMEOUT_MS };
+    int verdict = KMR_CTL_UNKNOWN;
+    int err = show(args, &cluster, KMR_CTL_FACTS_PARTS, &verdict);
 
-    if (result >= 0) {
-        return vm && result == KMR_CTL_FAILED && args->format == KMR_CTL_TEXT
-                   ? explain_unknown(vm)
-                   : result;
+    if (err >= 0) {
+        return verdict;
     }
+    struct kmr_info_unmet *diagnosis[] = { kmr_ctl_order_describe_error(err),
+                                           NULL };
+
     if (args->format == KMR_CTL_TEXT) {
-        print_error(result);
+        kmr_ctl_summary_print(diagnosis[0]->verdict, diagnosis[0]->cause);
+        kmr_ctl_diagnosis_text_print(diagnosis, NULL);
     } else {
-        fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(result));
+        fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(err));
     }
     return KMR_CTL_UNKNOWN;
 }
 
 /* `watch` continues whatever the verdict is. */
-static int print_watched(const json_t *reply, const struct kmr_ctl_args *args)
-{
-    print_status(reply, args);
-    return KMR_CTL_SUCCESS;
-}
-
 static int watch_main(const struct kmr_ctl_args *args)
 {
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = { .timeout_ms =
+                                                                TIMEOUT_MS };
     struct kmr_ctl_args status_args = *args;
-    int result;
 
     /* Send kemarid the same request, with `status` as the command. */
     status_args.request[0] = "status";
-    while (true) {
+    for (unsigned round = 0;; round++) {
+        unsigned parts = round % WATCH_PACEMAKER_ROUNDS == 0
+                             ? KMR_CTL_FACTS_PARTS
+                             : KMR_CTL_CLUSTER_STATUS;
+        int verdict;
+
         if (isatty(STDOUT_FILENO)) {
             fputs(CLEAR_SCREEN, stdout);
         }
-        result = request_status(&status_args, print_watched);
-        if (result != 0) {
-            return kmr_ctl_client_exit_status(result);
+        int err = show(&status_args, &cluster, parts, &verdict);
+
+        if (err != 0) {
+            return kmr_ctl_client_exit_status(err);
         }
         if (fflush(stdout) != 0) {
             return KMR_CTL_FAILED;

@@ -6,54 +6,51 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <glib.h>
-
 #include "kemarictl/doctor/root_cause.h"
 #include "kemarictl/monitor/hosts.h"
+#include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/last_backup.h"
-#include "kemarictl/vm/pacemaker.h"
 
 /* ---- One VM ---- */
 
-static char *spare_remark(const struct kmr_info_pair *pair)
+const char *kmr_ctl_summary_backup_age(const xmlNode *config, const char *vm)
 {
-    const struct kmr_info_instance *spare = &pair->spare;
-    const char *node = spare->node;
-    const char *reason = pair->spare_plan.reason;
+    time_t began = kmr_ctl_last_backup_time(config, vm);
+    char age[32];
 
-    if (g_str_equal(spare->state, "following")) {
-        return g_strdup_printf("spare on %s, %.1f s behind", node,
-                               (double)spare->lag_ms / 1e3);
-    }
-    if (*node) {
-        return g_strdup_printf("spare on %s: %s, %lld%%", node, spare->state,
-                               spare->progress);
-    }
-    return kmr_ctl_pair_status_lacks_spare(pair)
-               ? g_strconcat("no spare", *reason ? ": " : "", reason, NULL)
-               : NULL;
+    kmr_ctl_timestamp_age(began, age, sizeof(age));
+    return began != 0 ? kmr_ctl_text("%s", age) : NULL;
 }
 
-char *kmr_ctl_summary_note(const struct kmr_info_pair *pair)
+const char *kmr_ctl_summary_note(const xmlNode *config,
+                                 const struct kmr_info_pair *pair)
 {
-    char age[32], *spare;
+    const struct kmr_info_instance *spare = &pair->spare;
+    const char *reason = pair->spare_plan.reason;
 
     if (pair->diagnosis) {
-        return g_strdup(pair->diagnosis[0]->text);
+        return pair->diagnosis[0]->text;
     }
     if (*pair->unmanaged_on) {
-        return g_strdup_printf("runs on %s, outside Kemari",
-                               pair->unmanaged_on);
+        return kmr_ctl_text("runs on %s, outside Kemari", pair->unmanaged_on);
     }
     if (*pair->transport.fallback) {
-        return g_strdup("tcp instead of smc-r");
+        return "tcp instead of smc-r";
     }
-    if ((spare = spare_remark(pair))) {
-        return spare;
+    if (g_str_equal(spare->state, "following")) {
+        return kmr_ctl_text("spare on %s, %.1f s behind", spare->node,
+                            (double)spare->lag_ms / 1e3);
     }
-    return kmr_ctl_last_backup_age(pair->name, age, sizeof(age))
-               ? g_strdup_printf("backed up %s", age)
-               : g_strdup("");
+    if (*spare->node) {
+        return kmr_ctl_text("spare on %s: %s, %lld%%", spare->node,
+                            spare->state, spare->progress);
+    }
+    if (kmr_ctl_pair_status_lacks_spare(pair)) {
+        return kmr_ctl_text("no spare%s%s", *reason ? ": " : "", reason);
+    }
+    const char *age = kmr_ctl_summary_backup_age(config, pair->name);
+
+    return age ? kmr_ctl_text("backed up %s", age) : "";
 }
 
 /* ---- All VMs ---- */
@@ -65,14 +62,14 @@ static int compare_names(const void *a, const void *b)
     return strverscmp((*first)->name, (*second)->name);
 }
 
-struct kmr_info_pair **kmr_ctl_summary_pairs(
-    const struct kmr_info_status *status, bool all)
+struct kmr_info_pair **kmr_ctl_summary_pairs(const struct kmr_ctl_facts *facts,
+                                             bool all)
 {
     struct kmr_info_pair **pairs = NULL;
 
-    KMR_INFO_EACH(pair, status->pairs) {
-        if (all || !kmr_ctl_pair_status_is_deleted(pair)) {
-            KMR_INFO_APPEND(status->pool, pairs, pair);
+    KMR_INFO_EACH(vm, facts->vms) {
+        if (vm->pair->present && (all || !vm->deleted)) {
+            KMR_CTL_APPEND(pairs, vm->pair);
         }
     }
     if (pairs) {
@@ -108,11 +105,11 @@ static void count_standby(struct kmr_ctl_summary *totals,
  * Adds a VM to the totals. A VM that is OK without being protected, such as a
  * disabled one, is not expected to be protected.
  */
-static void count_pair(struct kmr_ctl_summary *totals,
-                       const struct kmr_info_pair *pair)
+static void count_vm(struct kmr_ctl_summary *totals,
+                     const struct kmr_ctl_vm_facts *vm)
 {
+    const struct kmr_info_pair *pair = vm->pair;
     enum kmr_ctl_verdict verdict = kmr_ctl_root_cause_guest_verdict(pair);
-    enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
 
     totals->mismatched +=
         has_case(pair, "replica-kept") || has_case(pair, "replicas-differ");
@@ -120,9 +117,11 @@ static void count_pair(struct kmr_ctl_summary *totals,
     totals->unmet += kmr_info_count(pair->unmet) > 0;
     totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
     totals->down += verdict == KMR_CTL_CRITICAL;
-    if (verdict == KMR_CTL_UNKNOWN) {
-        totals->unknown++;
-    } else if (target == KMR_CTL_TARGET_NONPROMOTABLE) {
+    totals->unknown +=
+        has_case(pair, "guest-cut-off") || has_case(pair, "guest-unreported");
+    if (has_case(pair, "guest-stopped")) {
+        totals->stopped++;
+    } else if (vm->target == KMR_CTL_TARGET_NONPROMOTABLE) {
         totals->nonpromotable++;
     } else if (verdict != KMR_CTL_OK ||
                kmr_ctl_pair_status_is(pair, "protected")) {
@@ -150,9 +149,10 @@ static void append_count(GString *text, unsigned count, const char *what)
     }
 }
 
-struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
+struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_ctl_facts *facts,
                                            struct kmr_info_pair **pairs)
 {
+    const struct kmr_info_status *status = facts->status;
     bool quorate = status->quorate;
     g_autoptr(GString) text = g_string_new(NULL);
     unsigned not_started = count_cases(status, "guest-not-started");
@@ -162,7 +162,7 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
     };
 
     KMR_INFO_EACH(pair, pairs) {
-        count_pair(&totals, pair);
+        count_vm(&totals, KMR_INFO_FIND(facts->vms, name, pair->name));
     }
     if (!quorate) {
         totals.protected = 0; /* No standby can take over. */
@@ -170,7 +170,12 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
     g_string_printf(text, "%u of %u VMs protected", totals.protected,
                     totals.expected);
     append_count(text, totals.down, "down");
-    append_count(text, totals.unknown, "stopped");
+    append_count(text, totals.stopped, "stopped");
+    append_count(text, totals.unknown, "in an unknown state");
+    append_count(text, count_cases(status, "qemu-stuck"),
+                 "whose QEMU cannot exit");
+    append_count(text, count_cases(status, "image-deleted"),
+                 "with a deleted image");
     append_count(text, totals.unfit, "whose standby could not take over");
     append_count(text, totals.host_only, "whose connections would not survive");
     append_count(text, totals.at_risk, "that one more failure would stop");
@@ -182,9 +187,9 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
     append_count(text, totals.outdated, "on an old emulator");
     append_count(text, totals.nonpromotable, "non-promotable");
     g_string_append(text, "; ");
-    kmr_ctl_hosts_sum_up(status, text);
+    kmr_ctl_hosts_sum_up(facts, text);
     g_string_append(text, quorate ? "quorate" : "NO QUORUM on this node");
-    if (!kmr_ctl_pacemaker_section("resources")) {
+    if (!facts->mon) {
         g_string_append(text, "; Pacemaker does not answer");
     }
     g_strlcpy(totals.text, text->str, sizeof(totals.text));

@@ -2,12 +2,9 @@
 #ifndef KMR_KEMARICTL_MONITOR_SUMMARY_H
 #define KMR_KEMARICTL_MONITOR_SUMMARY_H
 
-/*
- * Sums up a status that has its diagnosis, for `status` and `overview`.
- * The functions may wait for Pacemaker; see pacemaker.h.
- */
+/* Sums up a status that has its diagnosis, for `status` and `overview`. */
 
-#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/doctor/facts.h"
 
 struct kmr_ctl_summary {
     enum kmr_ctl_verdict verdict;
@@ -18,24 +15,26 @@ struct kmr_ctl_summary {
     unsigned host_only; /* protected VMs whose network ends at the host */
     unsigned at_risk;   /* protected VMs that have a critical node */
     unsigned unmet;     /* running VMs with an unmet precondition */
-    unsigned unknown;   /* stopped VMs, if Pacemaker does not answer */
+    unsigned stopped;   /* stopped VMs, if Pacemaker does not answer */
+    unsigned unknown;   /* VMs that may or may not run */
 };
 
-/*
- * Returns a sorted list of the pairs, in the pool of `status`. Only `all`
- * includes deleted VMs.
- */
-struct kmr_info_pair **kmr_ctl_summary_pairs(
-    const struct kmr_info_status *status, bool all);
+/* Returns a sorted scratch list of the pairs. Only `all` has deleted VMs. */
+struct kmr_info_pair **kmr_ctl_summary_pairs(const struct kmr_ctl_facts *facts,
+                                             bool all);
 
-/* Sums up `pairs`, which are from `status`. */
-struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
+/* Sums up `pairs`, which are from that list. */
+struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_ctl_facts *facts,
                                            struct kmr_info_pair **pairs);
 
 /* Prints the first line of a monitoring plugin, such as "OK: TEXT". */
 void kmr_ctl_summary_print(const char *verdict, const char *text);
 
-/* Returns the most important remark on a VM, or "", to g_free(). */
-char *kmr_ctl_summary_note(const struct kmr_info_pair *pair);
+/* Returns the most important remark on a VM, or "", as a scratch value. */
+const char *kmr_ctl_summary_note(const xmlNode *config,
+                                 const struct kmr_info_pair *pair);
+
+/* Returns the age of the last backup as a scratch value, or NULL. */
+const char *kmr_ctl_summary_backup_age(const xmlNode *config, const char *vm);
 
 #endif

@@ -407,7 +407,10 @@ static kmr_err move_vms(struct kmr_ctl_operation *op)
 /* Returns what the drain still waits for, or "", to g_free(). */
 static char *list_remaining(struct drain *drain, const char *node)
 {
-    json_auto_t *overview = kmr_ctl_overview_collect();
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {
+        .timeout_ms = PACEMAKER_TIMEOUT_S * 1000
+    };
+    json_auto_t *overview = kmr_ctl_overview_collect(&cluster);
     g_autofree char *idle = g_strdup_printf(
         "node[@name='%s'][@standby='true'][@resources_running=0]", node);
     KMR_INFO_AUTO struct kmr_info_status *status =
@@ -427,7 +430,7 @@ static char *list_remaining(struct drain *drain, const char *node)
         g_string_printf(text, "the cluster (%s)",
                         kmr_ctl_json_str(overview, "summary"));
     } else if (text->len == 0 &&
-               !kmr_xml_find(kmr_ctl_pacemaker_section("nodes"), idle)) {
+               !kmr_xml_find(kmr_xml_child(cluster.mon, "nodes"), idle)) {
         g_string_assign(text, "Pacemaker");
     }
     return g_string_free(text, false);
@@ -461,10 +464,13 @@ static kmr_err wait_until_empty(struct kmr_ctl_operation *op)
 /* Replaces `*overview`, and requires that it is complete and has `node`. */
 static kmr_err collect(const char *node, json_t **overview)
 {
-    /* The overview by itself would give up on a busy Pacemaker. */
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {
+        .timeout_ms = PACEMAKER_TIMEOUT_S * 1000
+    };
+
     kmr_ctl_pacemaker_refresh(0, PACEMAKER_TIMEOUT_S);
     json_decref(*overview);
-    *overview = kmr_ctl_overview_collect();
+    *overview = kmr_ctl_overview_collect(&cluster);
     if (*kmr_ctl_json_str(*overview, "problem") ||
         !kmr_ctl_json_bool(*overview, "pacemaker")) {
         return kmr_ctl_fail(-EIO, "%s is unchanged: %s", node,

@@ -57,7 +57,7 @@ static kmr_err start(struct kmr_ctl_operation *op)
     struct kmr_ctl_vm *vm = &op->vm;
     g_autoptr(GString) changes = g_string_new(NULL);
 
-    TRY(kmr_ctl_precondition_establish());
+    TRY(kmr_ctl_precondition_provide(&vm->cluster));
     if (op->resuming) {
         TRY(kmr_ctl_create_replicas(vm));
     }

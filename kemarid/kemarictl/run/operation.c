@@ -230,9 +230,9 @@ static kmr_err check_preconditions(const struct kmr_ctl_operation *op)
     bool shared = op->shared || (!op->occasion && definition &&
                                  definition->storage == KMR_CTL_STORAGE_SHARED);
 
-    return occasion
-               ? kmr_ctl_precondition_require(occasion, op->vm.name, shared)
-               : 0;
+    return occasion ? kmr_ctl_precondition_check(&op->vm.cluster, occasion,
+                                                 op->vm.name, shared)
+                    : 0;
 }
 
 kmr_err kmr_ctl_operation_amend(struct kmr_ctl_operation *op,

@@ -1,0 +1,317 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Puts a row's advice before the guard. See advice.h. */
+#include "kemarictl/doctor/advice.h"
+
+#include "kemarictl/guard/judge.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/schedule.h"
+
+/* Each forecast runs Pacemaker's scheduler, which must not delay the status. */
+#define FORECASTS_MAX 9
+
+/* Returns why the command would not help, or NULL. It may add to `plan`. */
+typedef const char *objection(const struct kmr_ctl_facts *facts,
+                              struct kmr_ctl_proposal *proposal,
+                              struct kmr_ctl_plan *plan);
+
+/* ---- The data ---- */
+
+/* Returns where the replica's own image is, if its path leads to another. */
+static const char *find_mix_up(const struct kmr_info_replica *replica)
+{
+    KMR_INFO_EACH(image, replica->images) {
+        if (!g_str_equal(image->finding, "written")) {
+            return image->text;
+        }
+    }
+    return NULL;
+}
+
+/* Returns a node that has all of the guest's last data, or NULL. */
+static const char *find_intact(const struct kmr_info_replicated_disks *disks)
+{
+    KMR_INFO_EACH(replica, disks->replicas) {
+        if (replica->intact &&
+            kmr_info_contains(disks->current, replica->node)) {
+            return replica->node;
+        }
+    }
+    return NULL;
+}
+
+static const char *doubt_definition(const struct kmr_info_pair *pair)
+{
+    if (kmr_info_count(pair->redefined_disks) == 0) {
+        return NULL;
+    }
+    return kmr_ctl_text(
+        "first put %s back into the definition, because it has the guest's data",
+        pair->redefined_disks[0]->current);
+}
+
+static const char *doubt_discard(const struct kmr_ctl_facts *,
+                                 struct kmr_ctl_proposal *proposal,
+                                 struct kmr_ctl_plan *plan)
+{
+    const struct kmr_info_pair *pair = proposal->vm->pair;
+    auto replica =
+        KMR_INFO_FIND(pair->replicated_disks.replicas, node, proposal->at);
+
+    if (replica && find_mix_up(replica)) {
+        return "first correct its path, or a resync would overwrite other data";
+    }
+    KMR_CTL_PLAN(plan, KMR_CTL_GIVE_UP, .vm = pair->name, .node = proposal->at);
+    return doubt_definition(pair);
+}
+
+static const char *doubt_force_boot(const struct kmr_ctl_facts *,
+                                    struct kmr_ctl_proposal *proposal,
+                                    struct kmr_ctl_plan *plan)
+{
+    const struct kmr_info_pair *pair = proposal->vm->pair;
+    const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
+    const char *intact = find_intact(disks);
+
+    KMR_INFO_EACH(replica, disks->replicas) {
+        bool is_target = g_str_equal(replica->node, proposal->at);
+
+        if (find_mix_up(replica) &&
+            (is_target || kmr_info_contains(disks->current, replica->node))) {
+            return kmr_ctl_text(
+                "first correct the path on %s, whose replica may be intact",
+                replica->node);
+        }
+        if (replica->half_restored && is_target) {
+            return "a half restored replica cannot boot";
+        }
+    }
+    /* kemarid only lacks a person's word that the VM runs nowhere. */
+    if (intact && !*proposal->at && g_str_equal(pair->waits_for, "choice")) {
+        proposal->at = intact;
+    }
+    if (intact && !g_str_equal(intact, proposal->at) && proposal->vm->down) {
+        return kmr_ctl_text("%s has an intact replica", intact);
+    }
+    if (*proposal->at && proposal->vm->down) {
+        KMR_CTL_PLAN(plan, KMR_CTL_BOOT, .vm = pair->name,
+                     .node = proposal->at);
+    }
+    return doubt_definition(pair);
+}
+
+/* ---- The constraints ---- */
+
+static kmr_err delete_constraint(xmlNode *config, const void *id)
+{
+    return kmr_ctl_cib_remove(config, id);
+}
+
+static const char *doubt_deletion(const struct kmr_ctl_facts *facts,
+                                  struct kmr_ctl_proposal *proposal,
+                                  struct kmr_ctl_plan *plan)
+{
+    const char *banned =
+        kmr_ctl_xml_str(facts->config,
+                        "constraints/rsc_location[@id='%s']/@node",
+                        proposal->operand);
+
+    if (kmr_ctl_facts_node(facts, banned)->member.vote_only) {
+        return kmr_ctl_text("keep it, because %s only votes", banned);
+    }
+    KMR_CTL_PLAN(plan, KMR_CTL_CONFIGURE, .edit = delete_constraint,
+                 .data = proposal->operand);
+    KMR_CTL_PLAN(plan, KMR_CTL_BOOT, .vm = proposal->vm->name);
+    return NULL;
+}
+
+/* A guest can move only to its standby. */
+static const char *doubt_rebalance(const struct kmr_ctl_facts *facts,
+                                   struct kmr_ctl_proposal *,
+                                   struct kmr_ctl_plan *)
+{
+    KMR_INFO_EACH(vm, facts->vms) {
+        if (kmr_ctl_pair_status_is_fresh(vm->pair, "protected")) {
+            return NULL;
+        }
+    }
+    return "no guest can move before it has a standby";
+}
+
+/* ---- The commands ---- */
+
+static const struct {
+    const char *command;
+    enum kmr_ctl_effect_kind effect; /* on the VM, or 0 */
+    objection *doubt;                /* or NULL */
+    bool overrules; /* It is safe only if the absent nodes are off. */
+} commands[] = {
+    [KMR_CTL_ADVICE_START] = { .command = "kemarictl start {vm}",
+                               .effect = KMR_CTL_BOOT },
+    [KMR_CTL_ADVICE_REBOOT] = { .command = "kemarictl reboot {vm}",
+                                .effect = KMR_CTL_RESTART },
+    [KMR_CTL_ADVICE_RESET] = { .command = "kemarictl reset {vm}",
+                               .effect = KMR_CTL_RESET },
+    [KMR_CTL_ADVICE_FORCE_OFF] = { .command = "kemarictl stop {vm} --force",
+                                   .effect = KMR_CTL_KILL },
+    [KMR_CTL_ADVICE_REBALANCE] = { .command = "kemarictl rebalance",
+                                   .doubt = doubt_rebalance },
+    [KMR_CTL_ADVICE_DELETE_CONSTRAINT] = { .command =
+                                               "pcs constraint delete {name}",
+                                           .doubt = doubt_deletion },
+    [KMR_CTL_ADVICE_DISCARD] = { .command = "kemarictl discard {vm}",
+                                 .doubt = doubt_discard },
+    [KMR_CTL_ADVICE_FORCE_BOOT] = { .command = "kemarictl force-boot {vm}",
+                                    .doubt = doubt_force_boot,
+                                    .overrules = true },
+    [KMR_CTL_ADVICE_FORCE_QUORUM] = { .command = "kemarictl force-quorum {vm}",
+                                      .overrules = true },
+    [KMR_CTL_ADVICE_CONFIRM_FENCING] = { .command =
+                                             "pcs stonith confirm {name}",
+                                         .overrules = true },
+};
+
+const char *kmr_ctl_advice_command(enum kmr_ctl_advice advice)
+{
+    return commands[advice].command;
+}
+
+/* ---- The guard ---- */
+
+static void free_cluster(void *cluster)
+{
+    kmr_ctl_cluster_clear(cluster);
+    g_free(cluster);
+}
+
+/*
+ * Returns the snapshot for one forecast. The scheduler needs the CIB's large
+ * <status>, which a healthy cluster never fetches. Without that, the guard
+ * applies its other rules.
+ */
+static const struct kmr_ctl_cluster *lend_cluster(struct kmr_ctl_facts *facts)
+{
+    if (!kmr_ctl_schedule_is_entangled(facts->config) ||
+        facts->forecasts++ >= FORECASTS_MAX) {
+        return facts->cluster;
+    }
+    if (!facts->whole) {
+        facts->whole =
+            kmr_ctl_keep(g_new0(struct kmr_ctl_cluster, 1), free_cluster);
+        facts->whole->timeout_ms = facts->cluster->timeout_ms;
+        kmr_ctl_cluster_share(facts->whole, facts->cluster);
+        QUIETLY(kmr_ctl_cluster_load(facts->whole, KMR_CTL_CLUSTER_CIB));
+    }
+    return facts->whole;
+}
+
+/* The guard's own advice is cut off, because it has not been judged. */
+static const char *ask_guard(struct kmr_ctl_facts *facts,
+                             const struct kmr_ctl_proposal *proposal,
+                             const struct kmr_ctl_plan *plan)
+{
+    struct kmr_ctl_evidence evidence = {
+        .cluster = proposal->is_idle ? facts->cluster : lend_cluster(facts),
+        .plan = plan,
+        .hasty = true,
+    };
+
+    if (QUIETLY(kmr_ctl_evidence_gather(&evidence)) != 0) {
+        return "";
+    }
+    if (evidence.unscheduled &&
+        proposal->advice == KMR_CTL_ADVICE_DELETE_CONSTRAINT) {
+        return "see the scores with: crm_simulate -Ls";
+    }
+    evidence.unscheduled = NULL;
+    KMR_INFO_EACH(remark, kmr_ctl_judge(&evidence).remarks) {
+        /* A loss may be the purpose of a command, but no side effect. */
+        bool loses =
+            remark->option && !kmr_ctl_plan_find(plan, KMR_CTL_GIVE_UP, NULL);
+
+        if (remark->err || loses) {
+            return kmr_ctl_text("%.*s", (int)strcspn(remark->text, ";\n"),
+                                remark->text);
+        }
+    }
+    return NULL;
+}
+
+/* This is a text, so that no program takes it for the command to run. */
+static const char *qualify(const struct kmr_ctl_proposal *proposal)
+{
+    const char *command = commands[proposal->advice].command;
+
+    return kmr_ctl_text(
+        "this node cannot tell whether the missing nodes are off, so look there first; only if they are off, run%s%s: %.*s%s",
+        *proposal->at ? " on " : "", proposal->at, (int)strcspn(command, "{"),
+        command, proposal->vm ? proposal->vm->name : proposal->operand);
+}
+
+const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
+                                 struct kmr_ctl_proposal *proposal)
+{
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
+    auto command = &commands[proposal->advice];
+    const char *doubt =
+        command->doubt ? command->doubt(facts, proposal, &plan) : NULL;
+
+    if (doubt) {
+        return doubt;
+    }
+    if (command->overrules && !facts->status->quorate) {
+        return qualify(proposal);
+    }
+    if (command->effect) {
+        KMR_CTL_PLAN(&plan, command->effect, .vm = proposal->vm->name);
+    }
+    /* Without the CIB, the guard knows no hosts. */
+    return plan.effects && facts->config ? ask_guard(facts, proposal, &plan)
+                                         : NULL;
+}
+
+/* kemarid words the choices, and names the command in each. */
+static bool is_advisable(struct kmr_ctl_facts *facts,
+                         const struct kmr_ctl_vm_facts *vm, const char *node,
+                         const char *choice)
+{
+    struct kmr_ctl_proposal proposal = {
+        .advice = strstr(choice, "kemarictl discard")
+                      ? KMR_CTL_ADVICE_DISCARD
+                      : KMR_CTL_ADVICE_FORCE_BOOT,
+        .vm = vm,
+        .at = node,
+        .is_idle = true,
+    };
+
+    return !kmr_ctl_advice_judge(facts, &proposal);
+}
+
+void kmr_ctl_advice_judge_choices(struct kmr_ctl_facts *facts,
+                                  const struct kmr_ctl_vm_facts *vm)
+{
+    KMR_INFO_EACH(replica, vm->pair->replicated_disks.replicas) {
+        const char **advised = NULL;
+
+        KMR_INFO_EACH(choice, replica->choices) {
+            if (is_advisable(facts, vm, replica->node, choice)) {
+                KMR_CTL_APPEND(advised, choice);
+            }
+        }
+        replica->choices = advised;
+    }
+}
+
+const char *kmr_ctl_advice_find_constraint(struct kmr_ctl_facts *facts,
+                                           const struct kmr_ctl_vm_facts *vm)
+{
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
+    struct kmr_ctl_evidence evidence = { .cluster = lend_cluster(facts),
+                                         .plan = &plan,
+                                         .hasty = true };
+
+    KMR_CTL_PLAN(&plan, KMR_CTL_BOOT, .vm = vm->name);
+    if (QUIETLY(kmr_ctl_evidence_gather(&evidence)) != 0 || !evidence.boots) {
+        return NULL;
+    }
+    return evidence.boots[0]->constraint;
+}

@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Tries the paths that a standby's stream would take. See ports.h. */
+#include "kemarictl/doctor/ports.h"
+
+#include <errno.h>
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netdb.h>
+#include <netinet/tcp.h>
+
+#include "cluster/links.h"
+#include "kemarictl/doctor/survey.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/vm/task.h"
+
+#define CONNECT_TIMEOUT_S 4 /* for three SYNs */
+
+static bool is_running(const struct ifaddrs *all, const struct addrinfo *wanted)
+{
+    char own[NI_MAXHOST], text[NI_MAXHOST];
+
+    if (getnameinfo(wanted->ai_addr, wanted->ai_addrlen, text, sizeof(text),
+                    NULL, 0, NI_NUMERICHOST) != 0) {
+        return false;
+    }
+    for (const struct ifaddrs *each = all; each; each = each->ifa_next) {
+        if ((each->ifa_flags & IFF_RUNNING) && each->ifa_addr &&
+            each->ifa_addr->sa_family == wanted->ai_family &&
+            getnameinfo(each->ifa_addr, wanted->ai_addrlen, own, sizeof(own),
+                        NULL, 0, NI_NUMERICHOST) == 0 &&
+            strcmp(own, text) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A name gets the benefit of the doubt, and so do Corosync's own links. */
+bool kmr_ctl_ports_are_down(char **links)
+{
+    const struct addrinfo hints = { .ai_flags = AI_NUMERICHOST };
+    struct ifaddrs *all = NULL;
+    bool down = *links && getifaddrs(&all) == 0;
+
+    for (char **link = links; down && *link; link++) {
+        struct addrinfo *address;
+
+        down = getaddrinfo(*link, NULL, &hints, &address) == 0;
+        if (down) {
+            down = !is_running(all, address);
+            freeaddrinfo(address);
+        }
+    }
+    freeifaddrs(all);
+    return down;
+}
+
+/*
+ * Unless the port `listens`, the host's kernel answers with a reset, and only
+ * ICMP or silence gives a firewall away. Another row has a name that does not
+ * resolve.
+ */
+static bool is_blocked(const char *host, long long port, bool listens)
+{
+    const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
+    const struct timeval timeout = { .tv_sec = CONNECT_TIMEOUT_S };
+    const struct linger reset = { .l_onoff = 1 };
+    const int on = 1, off = 0;
+    g_autofree char *service = g_strdup_printf("%lld", port);
+    KMR_CTL_FD_AUTO int fd = -1;
+    struct addrinfo *at;
+    bool blocked;
+
+    if (getaddrinfo(host, service, &hints, &at) != 0) {
+        return false;
+    }
+    fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof(timeout));
+    setsockopt(fd, SOL_IP, IP_RECVERR, &on, sizeof(on));
+    setsockopt(fd, SOL_IPV6, IPV6_RECVERR, &on, sizeof(on));
+    /* A QEMU that has just taken the port gets a reset for the last ACK. */
+    setsockopt(fd, SOL_TCP, TCP_QUICKACK, &off, sizeof(off));
+    setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
+    blocked = fd >= 0 && connect(fd, at->ai_addr, at->ai_addrlen) != 0 &&
+              (listens || errno != ECONNREFUSED ||
+               recv(fd, NULL, 0, MSG_ERRQUEUE) >= 0);
+    freeaddrinfo(at);
+    return blocked;
+}
+
+/* A standby can get any port of the range, so each one has to pass. */
+static bool has_blocked_port(const char *host,
+                             const struct kmr_info_listener *listener)
+{
+    const json_t *port;
+    size_t i;
+
+    json_array_foreach(listener->open_ports, i, port) {
+        if (is_blocked(host, json_integer_value(port), true)) {
+            return true;
+        }
+    }
+    /* Release 0.3 opens no port for this test. */
+    return json_array_size(listener->open_ports) == 0 &&
+           is_blocked(host, listener->port, false);
+}
+
+/* Returns the member if none of its replication addresses admits a stream. */
+static void *try_member(void *data)
+{
+    const struct kmr_info_member *member = data;
+    struct kmr_info_listener listener =
+        kmr_info_listener_read(NULL,
+                               json_object_get(member->survey, "listener"));
+    g_auto(GStrv) links = kmr_links_split(listener.addresses);
+
+    KMR_INFO_EACH(link, links) {
+        if (!has_blocked_port(g_strstrip(g_strdelimit(link, "[]", ' ')),
+                              &listener)) {
+            return NULL;
+        }
+    }
+    return *links ? data : NULL;
+}
+
+/* The tries run in parallel, because each blocked one takes seconds. */
+const char **kmr_ctl_ports_list_blocked(const struct kmr_info_status *status)
+{
+    g_autoptr(GPtrArray) threads = g_ptr_array_new();
+    const char **names = NULL;
+
+    KMR_INFO_EACH(member, status->members) {
+        if (!g_str_equal(member->name, status->node)) {
+            g_ptr_array_add(threads, g_thread_new("port", try_member, member));
+        }
+    }
+    for (size_t i = 0; i < threads->len; i++) {
+        const struct kmr_info_member *member = g_thread_join(threads->pdata[i]);
+
+        if (member) {
+            KMR_CTL_APPEND(names, kmr_ctl_text("%s", member->name));
+        }
+    }
+    return names;
+}
