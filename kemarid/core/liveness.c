@@ -146,6 +146,7 @@ void kmr_liveness_on_peer(struct kmr_step *step)
     peer->started = event->peer.started;
     peer->was_started =
         event->peer.present ? event->peer.started : peer->was_started;
+    peer->has_hosted |= event->peer.started;
     peer->idle = event->peer.idle;
     peer->no_space = event->peer.no_space;
     peer->draining = event->peer.draining;

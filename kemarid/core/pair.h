@@ -80,7 +80,8 @@ struct kmr_peer {
         full, no_space, is_spare, listens, refused, may_sync;
     char instance[KMR_UUID_MAX]; /* its QEMU, or "" */
     bool was_started;            /* `started` when the node was last present */
-    uint64_t left_ms;            /* when it ceased to be present */
+    bool has_hosted;  /* It was ever `started`, so it does more than vote. */
+    uint64_t left_ms; /* when it ceased to be present */
     enum kmr_reachability reachability;
     enum kmr_color color;
     enum kmr_read_only read_only; /* Only the owner knows this. */

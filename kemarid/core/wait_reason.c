@@ -382,6 +382,14 @@ static bool explain_no_memory(struct kmr_step *step)
     return true;
 }
 
+/* Any other peer may only vote. */
+static bool is_known_host(const struct kmr_pair *pair,
+                          const struct kmr_peer *peer)
+{
+    return peer->has_hosted ||
+           kmr_text_equal(peer->node, pair->disks.last_node);
+}
+
 void kmr_wait_reason_no_standby(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -409,7 +417,8 @@ void kmr_wait_reason_no_standby(struct kmr_step *step)
             unfit = peer;
         } else if (peer->present) {
             present = peer;
-        } else if (peer->node[0] != '\0') {
+        } else if (peer->node[0] != '\0' &&
+                   (!offline || is_known_host(pair, peer))) {
             offline = peer;
         }
     }

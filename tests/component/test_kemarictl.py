@@ -200,7 +200,9 @@ def test_doctor_compares_all_nodes():
     assert "WARNING  processors   the CPUs differ" in text
     assert ("WARNING  memory       10.0 GiB are in use; without node1 the "
             "cluster has 4.0") in text
-    assert "2 errors, 4 warnings" in text
+    # Release 0.3 quotes the line.
+    assert "kemari.conf  node2: the file has an error" in text
+    assert "3 errors, 4 warnings" in text and "s3cret" not in text
     assert '"severity": "error"' in kemarictl("doctor", "--output-as=json",
                                               status=1)
 

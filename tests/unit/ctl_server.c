@@ -64,6 +64,7 @@ static const char nodes[] =
     "\"cpu\":\"<cpu>b</cpu>\",\"memory_kib\":4194304,"
     "\"free_kib\":1048576,\"time_s\":940,\"received_s\":1000,\"findings\":["
     "{\"severity\":\"error\",\"what\":\"clock\",\"text\":\"stands\"},"
+    "{\"severity\":\"error\",\"what\":\"kemari.conf\",\"text\":\"s3cret\"},"
     "{\"severity\":\"ok\",\"what\":\"updates\",\"text\":\"restart "
     "nothing\"}]},"
     "\"node3\":null}}";

@@ -16,15 +16,15 @@ typedef const char *objection(const struct kmr_ctl_facts *facts,
 
 /* ---- The data ---- */
 
-/* Returns where the replica's own image is, if its path leads to another. */
-static const char *find_mix_up(const struct kmr_info_replica *replica)
+/* Returns true if a path leads to another image than the replica's own. */
+static bool is_mixed_up(const struct kmr_info_replica *replica)
 {
     KMR_INFO_EACH(image, replica->images) {
         if (!g_str_equal(image->finding, "written")) {
-            return image->text;
+            return true;
         }
     }
-    return NULL;
+    return false;
 }
 
 /* Returns a node that has all of the guest's last data, or NULL. */
@@ -57,7 +57,7 @@ static const char *doubt_discard(const struct kmr_ctl_facts *,
     auto replica =
         KMR_INFO_FIND(pair->replicated_disks.replicas, node, proposal->at);
 
-    if (replica && find_mix_up(replica)) {
+    if (replica && is_mixed_up(replica)) {
         return "first correct its path, or a resync would overwrite other data";
     }
     KMR_CTL_PLAN(plan, KMR_CTL_GIVE_UP, .vm = pair->name, .node = proposal->at);
@@ -75,7 +75,7 @@ static const char *doubt_force_boot(const struct kmr_ctl_facts *,
     KMR_INFO_EACH(replica, disks->replicas) {
         bool is_target = g_str_equal(replica->node, proposal->at);
 
-        if (find_mix_up(replica) &&
+        if (is_mixed_up(replica) &&
             (is_target || kmr_info_contains(disks->current, replica->node))) {
             return kmr_ctl_text(
                 "first correct the path on %s, whose replica may be intact",
@@ -269,31 +269,23 @@ const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
                                          : NULL;
 }
 
-/* kemarid words the choices, and names the command in each. */
-static bool is_advisable(struct kmr_ctl_facts *facts,
-                         const struct kmr_ctl_vm_facts *vm, const char *node,
-                         const char *choice)
-{
-    struct kmr_ctl_proposal proposal = {
-        .advice = strstr(choice, "kemarictl discard")
-                      ? KMR_CTL_ADVICE_DISCARD
-                      : KMR_CTL_ADVICE_FORCE_BOOT,
-        .vm = vm,
-        .at = node,
-        .is_idle = true,
-    };
 
-    return !kmr_ctl_advice_judge(facts, &proposal);
-}
-
+/* Each other choice of kemarid already says what it would overwrite. */
 void kmr_ctl_advice_judge_choices(struct kmr_ctl_facts *facts,
                                   const struct kmr_ctl_vm_facts *vm)
 {
     KMR_INFO_EACH(replica, vm->pair->replicated_disks.replicas) {
+        struct kmr_ctl_proposal proposal = {
+            .advice = KMR_CTL_ADVICE_FORCE_BOOT,
+            .vm = vm,
+            .at = replica->node,
+            .is_idle = true,
+        };
         const char **advised = NULL;
 
         KMR_INFO_EACH(choice, replica->choices) {
-            if (is_advisable(facts, vm, replica->node, choice)) {
+            if (!strstr(choice, "kemarictl force-boot") ||
+                !kmr_ctl_advice_judge(facts, &proposal)) {
                 KMR_CTL_APPEND(advised, choice);
             }
         }

@@ -122,7 +122,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_data[] = {
         .check_vm = check_identities,
         .impact = "This host can neither boot the guest nor take a standby.",
         .cause = "{value}",
-        .action = "let that path lead to the replica again",
+        .action = "for the way back, see: kemarictl status {vm}",
     },
     /* A restore was interrupted while it overwrote a replica. */
     {

@@ -100,13 +100,12 @@ def assert_shows_diagnosis(page):
 # ---- The diagnosis
 
 @pytest.mark.ci
-def test_held_guest_is_shown_without_quorum(page, cluster):
+def test_guest_is_unknown_without_quorum(page, cluster):
     cluster.set(off=["node1", "node2"], state="holding")
     page.open()
     assert page.find_all("h1", "no quorum")
-    assert page.find_all(f"{ROW} .state", "Holding")
-    assert page.find_all(f"{ROW} .state [aria-label=critical]")
-    assert page.find_all("code", "kemarictl force-quorum vm0")
+    assert page.find_all(f"{ROW} .state", "Unknown")
+    assert not page.find_all("code", "kemarictl force-quorum vm0")
     assert_shows_diagnosis(page)
 
 

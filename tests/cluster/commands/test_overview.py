@@ -161,7 +161,7 @@ def test_loss_of_quorum_is_predicted(vm):
 
     faults.vanish(vm.standby)
     now = wait_overview(vm.primary, lambda now: now["problem"] == "no-quorum")
-    assert (now["verdict"], states(now)["vm0"]) == ("critical", "holding")
+    assert (now["verdict"], states(now)["vm0"]) == ("critical", "unknown")
     assert pair.status(nodes=[vm.primary])["state"] == "holding"
     faults.repair()
     pair.wait_protected()

@@ -16,7 +16,7 @@ STATE = "/var/lib/kemari"
 def test_kemarid_is_stopped(site):
     faults.systemctl(site.primary, "stop", "kemarid")
     site.screen(site.primary).shows("kemarid-down", "unknown")
-    site.screen().follow("kemarid-missing", "warning")
+    site.screen().follow("kemarid-missing", "unknown")
 
 
 def test_own_kemarid_is_stopped(site):

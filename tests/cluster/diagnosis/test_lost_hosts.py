@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 
 
 @cases("role", primary="primary", standby="standby")
-def test_guest_is_held_without_quorum(site, role):
+def test_guest_is_unknown_without_quorum(site, role):
     survivor = getattr(site, role)
     peer, = {site.primary, site.standby} - {survivor}
     screen = site.screen(survivor)
@@ -23,8 +23,8 @@ def test_guest_is_held_without_quorum(site, role):
     held, = screen.json("overview")["pairs"]
     votes, = (each for each in held["diagnosis"]
               if each["id"] == "votes-missing")
-    assert (held["state"], votes["command_node"]) == ("holding", survivor)
-    assert "force-quorum" in votes["command"]
+    assert (held["state"], votes["command"]) == ("unknown", "")
+    assert f"are off, run on {survivor}: kemarictl force-quorum" in votes["text"]
     faults.repair()
 
 
@@ -63,7 +63,8 @@ def test_forced_quorum_while_one_host_stays_off(site):
     screen.asks_for("no-next-standby", "warning", site.third, "offline")
     faults.vanish(site.standby)
     screen.asks_for("no-quorum", "critical", site.third, site.standby)
-    follow_other(screen, "votes-missing")
+    screen.type({"command": f"kemarictl force-quorum {site.guest.name}",
+                 "command_node": site.primary})
     site.guest.write(protected=False)
 
     faults.power_on(site.standby)
