@@ -38,7 +38,9 @@
 KMR_CTL_TASK(survey_storage, SURVEY_REQUEST, SURVEY_REPLY,
              .name = "survey-storage", .since = KMR_CTL_SINCE_0_4);
 
-#define DELETE_REQUEST(X, OPTIONAL) X(hosts, LIST(host_storage))
+#define DELETE_REQUEST(X, OPTIONAL)                            \
+    X(vm, TEXT) /* The effect must be approved for this VM. */ \
+    X(hosts, LIST(host_storage))
 #define DELETE_REPLY(X, OPTIONAL) X(errors, TEXTS)
 KMR_CTL_TASK(delete_storage, DELETE_REQUEST, DELETE_REPLY,
              .name = "delete-storage", .since = KMR_CTL_SINCE_0_4,
@@ -225,6 +227,7 @@ static kmr_err survey_storage_run(const struct survey_storage_request *request,
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = { 0 };
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
+    survey->storage.vm = request->vm;
     survey->storage.node = kmr_ctl_task_node();
     if (kmr_ctl_settings()->vote_only) {
         return 0;
@@ -331,6 +334,7 @@ kmr_err kmr_ctl_storage_removal_delete(struct kmr_info_host_storage **list)
     const char **hosts = NULL, **errors = NULL;
 
     KMR_INFO_EACH(storage, list) {
+        request.vm = storage->vm;
         KMR_CTL_APPEND(hosts, storage->node);
     }
     TRY(KMR_CTL_CALL_ALL(delete_storage, hosts, &request, &answers));

@@ -8,6 +8,7 @@
 
 /* This is what a VM has on one host. */
 #define KMR_CTL_HOST_STORAGE(X, OPTIONAL)                               \
+    X(vm, TEXT)                                                         \
     X(node, TEXT)                                                       \
     X(files, KEYS)    /* the paths to delete, in this order */          \
     X(existing, KEYS) /* those of them that exist now, and have data */ \

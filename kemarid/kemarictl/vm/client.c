@@ -179,18 +179,3 @@ int kmr_ctl_client_exit_status(int result)
     fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(result));
     return result == -ENOTCONN ? KMR_CTL_NO_KEMARID : KMR_CTL_FAILED;
 }
-
-#define PROTOCOL_0_2 19
-
-bool kmr_ctl_client_may_have_0_2(void)
-{
-    KMR_INFO_AUTO struct kmr_info_status *status =
-        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
-
-    KMR_INFO_EACH(member, status->members) {
-        if (member->protocol != 0 && member->protocol <= PROTOCOL_0_2) {
-            return true;
-        }
-    }
-    return !status->present;
-}

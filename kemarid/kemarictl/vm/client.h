@@ -76,7 +76,4 @@ const char *kmr_ctl_client_strerror(int err);
  */
 int kmr_ctl_client_exit_status(int result);
 
-/* Returns true if a node was last seen with 0.2, or kemarid does not answer. */
-bool kmr_ctl_client_may_have_0_2(void);
-
 #endif

@@ -17,6 +17,7 @@
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/task.h"
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
@@ -254,23 +255,13 @@ static kmr_err records_run(const struct records_request *request,
 
 /* ---- All nodes ---- */
 
-static const char **all_nodes(const struct kmr_ctl_vm *vm)
-{
-    const char **nodes = NULL;
-
-    KMR_XML_EACH(node, vm->cluster.config, "nodes/node[not(@type='remote')]") {
-        KMR_CTL_APPEND(nodes, kmr_ctl_xml_str(node, "@uname"));
-    }
-    return nodes;
-}
-
 kmr_err kmr_ctl_records_check_nodes(const struct kmr_ctl_vm *vm)
 {
     if (geteuid() != 0) {
         return kmr_ctl_fail(-EPERM, "only root can reach the other nodes");
     }
     TRY(kmr_ctl_cluster_require(&vm->cluster, KMR_CTL_CLUSTER_STATUS));
-    KMR_INFO_EACH(node, all_nodes(vm)) {
+    KMR_INFO_EACH(node, kmr_ctl_nodes_all(vm->cluster.config)) {
         if (!kmr_info_contains(vm->cluster.status->nodes, node)) {
             return kmr_ctl_fail(-EHOSTDOWN, "%s or its kemarid is offline",
                                 node);
@@ -294,7 +285,8 @@ static kmr_err run(const struct kmr_ctl_vm *vm, const char *op,
     while (kmr_ctl_wait_next(&wait)) {
         struct records_answer **answers = NULL;
 
-        TRY(KMR_CTL_CALL_EACH(records, all_nodes(vm), &request, &answers));
+        TRY(KMR_CTL_CALL_EACH(records, kmr_ctl_nodes_all(vm->cluster.config),
+                              &request, &answers));
         busy = NULL;
         KMR_INFO_EACH(answer, answers) {
             if (answer->err && answer->err != EX_TEMPFAIL) {
