@@ -3,6 +3,7 @@
 
 import json
 import time
+from xml.etree.ElementTree import tostring
 
 import pytest
 
@@ -10,12 +11,10 @@ from kmrtest.component import cases
 from kmrtest.guard.driver import Driver
 from kmrtest.guard.trial import fence_device, new_vm
 from kmrtest.guard.world import World
-from kmrtest.scheduler.cib import NODES
+from kmrtest.scheduler.cib import NODES, colocation
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 FRESH_S = 3  # Until then, the runner trusts its snapshot.
-AFTER = ("<rsc_order id='after' first='db-clone' first-action='promote' "
-         "then='app-clone' then-action='promote'/>")
 
 
 @pytest.fixture
@@ -77,7 +76,8 @@ def test_effect_on_another_vm_does_not_count(declare):
 
 def test_stale_plan_is_judged_again(declare, world):
     def add_constraint():
-        world.constraints[:] = [AFTER]
+        world.constraints.append(tostring(colocation("app", "db", "INFINITY"),
+                                          "unicode"))
         time.sleep(FRESH_S)
 
     outcome, sent = declare("db", [{"kind": "stop"}], "resync", "disable",
