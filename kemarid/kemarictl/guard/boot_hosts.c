@@ -103,8 +103,10 @@ static void ask_for_files(struct kmr_ctl_boot *boot)
         QUIETLY(KMR_CTL_CALL_EACH(missing_files, nodes, &request, &answers));
     }
     KMR_INFO_EACH(answer, answers) {
-        KMR_INFO_FIND(boot->hosts, node, answer->node)->obstacle =
-            describe_lack(boot->effect->vm, &answer->reply);
+        auto host = KMR_INFO_FIND(boot->hosts, node, answer->node);
+
+        host->obstacle = describe_lack(boot->effect->vm, &answer->reply);
+        host->fails_late = host->obstacle;
     }
 }
 

@@ -17,6 +17,7 @@
 struct kmr_ctl_boot_host {
     const char *node;
     const char *obstacle; /* why it cannot boot the VM, or NULL */
+    bool fails_late;      /* kemarid finds that out only by trying. */
 };
 
 /* What is known for a BOOT or a RESTART, unless the guest just runs on. */

@@ -94,19 +94,6 @@ static kmr_err enable_boots(const struct kmr_ctl_evidence *evidence,
     return 0;
 }
 
-static void score_boots(const struct kmr_ctl_evidence *evidence, xmlNode *cib)
-{
-    KMR_INFO_EACH(boot, evidence->boots) {
-        const char *vm = boot->effect->vm;
-
-        if (boot->effect->kind == KMR_CTL_BOOT) {
-            kmr_ctl_schedule_set_bootable(
-                cib, id_in(cib, vm), kmr_ctl_boot_hosts_able(boot),
-                kmr_ctl_evidence_pair(evidence, vm)->owner);
-        }
-    }
-}
-
 /* ---- The comparison ---- */
 
 /* Returns false, and notes why, if the scheduler gives no answer. */
@@ -249,8 +236,11 @@ static bool is_caused(struct kmr_ctl_evidence *evidence, struct stage *anyway,
     }
     auto usual = kmr_ctl_schedule_fate(anyway->fates, fate->id);
 
-    return *usual->to && (!g_str_equal(usual->to, fate->to) ||
-                          usual->restarts != fate->restarts);
+    if (!*usual->to) {
+        return kmr_ctl_schedule_survives(fate);
+    }
+    return !g_str_equal(usual->to, fate->to) ||
+           usual->restarts != fate->restarts;
 }
 
 static void find_upsets(struct kmr_ctl_evidence *evidence, struct stage *stage,
@@ -281,7 +271,44 @@ static void advance(struct kmr_ctl_evidence *evidence, struct stage *stage,
                     struct stage *anyway)
 {
     find_upsets(evidence, stage, anyway);
+    /* A guest that has moved has no standby for a while. */
+    KMR_INFO_EACH(upset, evidence->upsets) {
+        if (upset->pair && kmr_ctl_schedule_survives(upset->fate)) {
+            kmr_ctl_schedule_set_running(stage->settled, upset->fate->id,
+                                         upset->fate->to, "");
+        }
+    }
     *stage = (struct stage){ .cib = stage->settled };
+}
+
+/*
+ * Gives the hosts their scores. kemarid does not know that a host lacks a file.
+ * So Pacemaker may try that one first, and move other resources for it.
+ */
+static void score_hosts(struct kmr_ctl_evidence *evidence,
+                        const struct kmr_ctl_boot *boot, struct stage *stage,
+                        struct stage *anyway)
+{
+    const char *id = id_in(stage->cib, boot->effect->vm);
+    const char *owner =
+        kmr_ctl_evidence_pair(evidence, boot->effect->vm)->owner;
+    const char **able = kmr_ctl_boot_hosts_able(boot), **tried = NULL;
+
+    KMR_INFO_EACH(host, boot->hosts) {
+        if (!host->obstacle || host->fails_late) {
+            KMR_CTL_APPEND(tried, host->node);
+        }
+    }
+    if (able && kmr_info_count(tried) > kmr_info_count(able)) {
+        kmr_ctl_schedule_set_bootable(stage->cib, id, tried, owner);
+        if (ask(evidence, stage) &&
+            kmr_info_contains(able,
+                              kmr_ctl_schedule_fate(stage->fates, id)->to)) {
+            return;
+        }
+        advance(evidence, stage, anyway);
+    }
+    kmr_ctl_schedule_set_bootable(stage->cib, id, able, owner);
 }
 
 static void find_boots(struct kmr_ctl_evidence *evidence,
@@ -342,7 +369,11 @@ kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)
         /* kemarid gives a node its score once the instance has started. */
         TRY(enable_boots(evidence, stage.cib));
         advance(evidence, &stage, &anyway);
-        score_boots(evidence, stage.cib);
+    }
+    KMR_INFO_EACH(boot, evidence->boots) {
+        if (boot->effect->kind == KMR_CTL_BOOT) {
+            score_hosts(evidence, boot, &stage, &anyway);
+        }
     }
     find_upsets(evidence, &stage, &anyway);
     if (!evidence->unscheduled) {
