@@ -28,6 +28,8 @@ struct kmr_ctl_boot {
     struct kmr_ctl_boot_host **hosts;
     const struct kmr_ctl_fate *fate; /* NULL if the scheduler was not asked */
     const char *constraint;          /* the one that prevents it, or NULL */
+    /* A failing attempt there would upset other resources. This may be NULL. */
+    const struct kmr_ctl_boot_host *decoy;
 };
 
 /* A running resource that stops or moves, and would not without the plan. */

@@ -282,33 +282,60 @@ static void advance(struct kmr_ctl_evidence *evidence, struct stage *stage,
 }
 
 /*
- * Gives the hosts their scores. kemarid does not know that a host lacks a file.
- * So Pacemaker may try that one first, and move other resources for it.
+ * kemarid does not know that a host lacks a file, so Pacemaker may try that one
+ * first. Returns that host if other resources would have to give way for it.
  */
-static void score_hosts(struct kmr_ctl_evidence *evidence,
-                        const struct kmr_ctl_boot *boot, struct stage *stage,
-                        struct stage *anyway)
+static const struct kmr_ctl_boot_host *find_decoy(
+    const struct kmr_ctl_evidence *evidence, const struct kmr_ctl_boot *boot,
+    const xmlNode *cib, struct stage *anyway)
 {
-    const char *id = id_in(stage->cib, boot->effect->vm);
-    const char *owner =
-        kmr_ctl_evidence_pair(evidence, boot->effect->vm)->owner;
-    const char **able = kmr_ctl_boot_hosts_able(boot), **tried = NULL;
+    const char *vm = boot->effect->vm, *id = id_in(cib, vm);
+    const char **tried = NULL;
+    bool has_decoys = false;
 
     KMR_INFO_EACH(host, boot->hosts) {
         if (!host->obstacle || host->fails_late) {
             KMR_CTL_APPEND(tried, host->node);
         }
+        has_decoys |= host->fails_late;
     }
-    if (able && kmr_info_count(tried) > kmr_info_count(able)) {
-        kmr_ctl_schedule_set_bootable(stage->cib, id, tried, owner);
-        if (ask(evidence, stage) &&
-            kmr_info_contains(able,
-                              kmr_ctl_schedule_fate(stage->fates, id)->to)) {
-            return;
-        }
+    if (!has_decoys) {
+        return NULL;
+    }
+    struct kmr_ctl_evidence trial = { .cluster = evidence->cluster,
+                                      .plan = evidence->plan,
+                                      .hasty = true };
+    struct stage attempt = { .cib = kmr_ctl_schedule_copy(cib) };
+
+    kmr_ctl_schedule_set_bootable(attempt.cib, id, tried,
+                                  kmr_ctl_evidence_pair(evidence, vm)->owner);
+    find_upsets(&trial, &attempt, anyway);
+    auto host = KMR_INFO_FIND(boot->hosts, node,
+                              kmr_ctl_schedule_fate(attempt.fates, id)->to);
+
+    return trial.upsets && host && host->fails_late ? host : NULL;
+}
+
+/* Takes `stage` to the moment at which the hosts have got their scores. */
+static kmr_err prepare_boots(struct kmr_ctl_evidence *evidence,
+                             struct stage *stage, struct stage *anyway)
+{
+    /* What a stop takes along is down until the boot, maybe for hours. */
+    if (kmr_ctl_plan_find(evidence->plan, KMR_CTL_STOPS, NULL)) {
         advance(evidence, stage, anyway);
     }
-    kmr_ctl_schedule_set_bootable(stage->cib, id, able, owner);
+    /* kemarid gives a host its score once the instance has started. */
+    TRY(enable_boots(evidence, stage->cib));
+    advance(evidence, stage, anyway);
+    KMR_INFO_EACH(boot, evidence->boots) {
+        const char *vm = boot->effect->vm;
+
+        boot->decoy = find_decoy(evidence, boot, stage->cib, anyway);
+        kmr_ctl_schedule_set_bootable(
+            stage->cib, id_in(stage->cib, vm), kmr_ctl_boot_hosts_able(boot),
+            kmr_ctl_evidence_pair(evidence, vm)->owner);
+    }
+    return 0;
 }
 
 static void find_boots(struct kmr_ctl_evidence *evidence,
@@ -361,19 +388,9 @@ kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)
 
     kmr_ctl_schedule_follow(anyway.cib, cluster->status);
     TRY(apply_changes(evidence, stage.cib));
-    if (kmr_ctl_plan_find(evidence->plan, KMR_CTL_BOOT, NULL)) {
-        /* What a stop takes along is down until the boot, maybe for hours. */
-        if (kmr_ctl_plan_find(evidence->plan, KMR_CTL_STOPS, NULL)) {
-            advance(evidence, &stage, &anyway);
-        }
-        /* kemarid gives a node its score once the instance has started. */
-        TRY(enable_boots(evidence, stage.cib));
-        advance(evidence, &stage, &anyway);
-    }
-    KMR_INFO_EACH(boot, evidence->boots) {
-        if (boot->effect->kind == KMR_CTL_BOOT) {
-            score_hosts(evidence, boot, &stage, &anyway);
-        }
+    if (evidence->boots &&
+        kmr_ctl_plan_find(evidence->plan, KMR_CTL_BOOT, NULL)) {
+        TRY(prepare_boots(evidence, &stage, &anyway));
     }
     find_upsets(evidence, &stage, &anyway);
     if (!evidence->unscheduled) {

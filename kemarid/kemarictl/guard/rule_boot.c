@@ -109,6 +109,10 @@ static const char *find_scheduler_obstacle(const struct kmr_ctl_boot *boot)
 {
     const char **able = kmr_ctl_boot_hosts_able(boot);
 
+    if (boot->decoy) {
+        return kmr_ctl_text("Pacemaker would clear %s for it, but %s",
+                            boot->decoy->node, boot->decoy->obstacle);
+    }
     if (boot->constraint) {
         return kmr_ctl_text("the constraint %s holds it back; to lift that, "
                             "run: pcs constraint delete %s",

@@ -260,6 +260,8 @@ kmr_err kmr_ctl_operation_boot(struct kmr_ctl_operation *op)
     op->record.kind = 0;
     set_last_words(NULL);
     kmr_ctl_interrupt_hold(false);
+    /* The guard has counted on the hosts on which it has failed before. */
+    QUIETLY(kmr_ctl_vm_clear_failures(&op->vm));
     return kmr_ctl_vm_start(&op->vm);
 }
 
