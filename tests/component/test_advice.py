@@ -279,6 +279,17 @@ def test_each_problem_has_an_identifier(cluster):
     assert all(problems)
 
 
+def test_survey_has_only_the_members_of_its_task(cluster):
+    """kemarid lays them over its own."""
+    cluster(pair(network={"bridges": ["br-gone"]}))
+    survey = json.loads(kemarictl("node-task", "node2", input=json.dumps(
+        {"task": "survey", "request": {"links": "127.0.0.1"}})))
+    assert survey["lacks"] == [
+        {"resource": "vm0", "kind": "bridge", "name": "br-gone"}]
+    assert survey["bond"] == {} and survey["unreachable"] == []
+    assert not {"tls", "libvirt", "findings"} & set(survey)
+
+
 def test_doctor_repeats_no_private_text(cluster, settings_file, fake_command):
     cluster(pair())
     for tool in "apt-config", "corosync-cmapctl", "stonith_admin", "wrapper":

@@ -174,8 +174,13 @@ def test_metrics_show_a_stale_state_as_unknown():
     assert "kemari_vm_lag_seconds{" not in metrics
 
 
-def test_non_promotable_vm_on_a_silent_node_is_not_ok(pacemaker):
+def test_non_promotable_vm_on_a_silent_node_is_not_ok(pacemaker, fake_command):
     pacemaker(PRIMITIVE)
+    fake_command("cibadmin", "echo " + shlex.quote(
+        "<configuration><crm_config><cluster_property_set id='a'><nvpair "
+        "name='no-quorum-policy' value='freeze'/></cluster_property_set>"
+        "</crm_config><resources><primitive id='vm0' provider='kemari' "
+        "type='vm'/></resources></configuration>"))
     set_status(state="unprotected", standby=None)
     assert overview()["verdict"] == "ok"
     set_status(state="unprotected", primary=None, standby=None, stale=True)

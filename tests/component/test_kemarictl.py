@@ -17,15 +17,24 @@ pytestmark = [pytest.mark.quick, pytest.mark.parallel,
 
 FENCE_DEVICE = ("<resource resource_agent='stonith:fence_ipmilan' "
                 "active='true' failed='false'/>")
+FREEZE = ("<crm_config><cluster_property_set id='a'><nvpair "
+          "name='no-quorum-policy' value='freeze'/></cluster_property_set>"
+          "</crm_config>")
 UPGRADES = 'APT::Periodic::Unattended-Upgrade "1";\n'
 BLACKLIST = 'Unattended-Upgrade::Package-Blacklist:: "corosync";\n'
 REBOOT = 'Unattended-Upgrade::Automatic-Reboot "true";\n'
 
 
-def promotable(*names):
-    return "".join("<clone id='c' multi_state='true' disabled='false'>"
-                   f"<resource id='{name}' resource_agent='ocf:kemari:vm'/>"
-                   "</clone>" for name in names)
+def primitive(name, role="Started"):
+    return (f"<primitive id='{name}' provider='kemari' type='vm'>"
+            f"<meta_attributes><nvpair name='target-role' value='{role}'/>"
+            "</meta_attributes></primitive>")
+
+
+def promotable(*names, role="Started"):
+    return "".join(f"<clone id='{name}-clone'><meta_attributes>"
+                   "<nvpair name='promotable' value='true'/></meta_attributes>"
+                   f"{primitive(name, role)}</clone>" for name in names)
 
 
 def doctor_here():
@@ -39,8 +48,14 @@ def set_output(fake_command):
 
 @pytest.fixture(autouse=True)
 def pacemaker(fake_command, set_output):
-    """Sets the resources and nodes that crm_mon shows. Until then it fails."""
+    """Sets the resources and the online nodes. Until then crm_mon fails.
+
+    Both tools print the same `resources`, and each reader skips the other's.
+    """
     def configure(resources, *nodes):
+        set_output("cibadmin", f"<cib have-quorum='1'><configuration>{FREEZE}"
+                   f"<resources>{resources}</resources><constraints/>"
+                   "</configuration></cib>")
         online = "".join(f"<node name='{node}' online='true'/>"
                          for node in nodes)
         set_output("crm_mon", f"<pacemaker-result><nodes>{online}</nodes>"
@@ -104,20 +119,20 @@ def test_status_is_critical_if_enabled_vm_is_down(pacemaker):
 
 
 def test_status_accepts_non_promotable_and_disabled_vms(pacemaker):
-    pacemaker("<resource id='vm0'/>" + promotable("vm1")
-              + "<resource id='vm2' target_role='Stopped'/>")
+    pacemaker(primitive("vm0") + promotable("vm1")
+              + primitive("vm2", "Stopped"))
     assert ("OK: 1 of 1 VMs protected, 1 non-promotable; 2 nodes"
             in kemarictl("status"))
     assert "old: stopped" in kemarictl("status", "old")
 
 
 def test_status_accepts_disabled_clone(pacemaker):
-    pacemaker("<clone disabled='true'><resource id='vm0'/></clone>")
+    pacemaker(promotable("vm0", role="Stopped"))
     assert "OK: 1 of 1 VMs protected; 2 nodes" in kemarictl("status")
 
 
 def test_status_counts_resource_that_kemarid_lacks(pacemaker):
-    pacemaker("<resource id='vm0'/>" + promotable("vm1", "new"))
+    pacemaker(primitive("vm0") + promotable("vm1", "new"))
     assert ("WARNING: 1 of 2 VMs protected, 1 not started"
             in kemarictl("status", status=1))
     assert "[guest-not-started]" in kemarictl("status", "new", status=1)

@@ -252,6 +252,22 @@ static void test_blocked_port_is_explained(void **state)
 }
 
 /* The operator is told what a takeover waits for, and what to do. */
+/* The resource is never started on node3, which only votes. */
+static void test_voter_is_no_missing_host(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_power_off(0);
+    scenario_run(5000);
+    scenario_confirm_fencing(0);
+    scenario_run(5000);
+    scenario_power_off(2);
+    scenario_run(5000);
+    assert_string_equal(kmr_pair_reason(scenario_pair(1)),
+                        "no node for a standby: node1 is offline");
+}
+
 static void test_wait_is_explained(void **state)
 {
     char text[2 * KMR_REASON_MAX], name[KMR_NODE_MAX];
@@ -355,6 +371,7 @@ int main(void)
         cmocka_unit_test(test_adopts_a_hanging_standby),
         cmocka_unit_test(test_memory_lost),
         cmocka_unit_test(test_takeover_goes_on_once_disconnected),
+        cmocka_unit_test(test_voter_is_no_missing_host),
         cmocka_unit_test(test_wait_is_explained),
         cmocka_unit_test(test_wrong_checksum_is_shown),
         cmocka_unit_test(test_blocked_port_is_explained),

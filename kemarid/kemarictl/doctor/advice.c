@@ -209,8 +209,12 @@ static const char *ask_guard(struct kmr_ctl_facts *facts,
                              const struct kmr_ctl_proposal *proposal,
                              const struct kmr_ctl_plan *plan)
 {
+    bool is_scheduled =
+        !proposal->is_idle &&
+        kmr_ctl_plan_find(plan, KMR_CTL_BOOT | KMR_CTL_RESTART | KMR_CTL_KILL,
+                          NULL);
     struct kmr_ctl_evidence evidence = {
-        .cluster = proposal->is_idle ? facts->cluster : lend_cluster(facts),
+        .cluster = is_scheduled ? lend_cluster(facts) : facts->cluster,
         .plan = plan,
         .hasty = true,
     };

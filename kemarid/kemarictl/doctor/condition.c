@@ -103,7 +103,8 @@ static void advise(struct kmr_ctl_facts *facts, struct kmr_ctl_finding *finding,
         .vm = KMR_INFO_FIND(facts->vms, name, unmet->vm),
         .at = fill_in(row->at ? row->at : "{at}", &found),
         .operand = found.name,
-        .is_idle = row->severity == KMR_CTL_SEVERITY_REMARK && !row->explains,
+        .is_idle = row->severity <= KMR_CTL_SEVERITY_ADVICE && !row->explains &&
+                   !facts->focus,
     };
     const char *objection = kmr_ctl_advice_judge(facts, &proposal);
 

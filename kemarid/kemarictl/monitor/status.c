@@ -587,8 +587,8 @@ KMR_CTL_COMMAND(status) = {
     .details =
         "Exit status: 0 OK, 1 WARNING (for example, no standby), "
         "2 CRITICAL (a VM is\n"
-        "down, or there is no quorum), 3 UNKNOWN (kemarid does not answer, or\n"
-        "a VM is stopped and Pacemaker does not answer).",
+        "down, or there is no quorum), 3 UNKNOWN (kemarid does not answer here\n"
+        "or on a guest's node, or a VM is stopped and Pacemaker does not answer).",
     .unprivileged = true,
     .main = status_main,
 };
