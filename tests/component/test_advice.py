@@ -30,8 +30,9 @@ BAN = ("<rsc_location id='{}' rsc='vm0-clone' node='node1' role='Promoted' "
 ROLES = "rsc-role='Promoted' with-rsc-role='Promoted'"
 APART = ("<rsc_colocation id='apart' rsc='vm0-clone' with-rsc='vm1-clone' "
          f"{ROLES} score='-INFINITY'/>")
-APART_SET = ("<rsc_colocation id='apart' score='-INFINITY'><resource_set id='s' "
-             "role='Promoted'><resource_ref id='vm1-clone'/>"
+APART_SET = ("<rsc_colocation id='apart' score='-INFINITY'>"
+             "<resource_set id='s' role='Promoted'>"
+             "<resource_ref id='vm1-clone'/>"
              "<resource_ref id='vm0-clone'/></resource_set></rsc_colocation>")
 
 DOWN = dict(state="stopped", primary=None, standby=None)
@@ -60,7 +61,7 @@ def pair(name="vm0", **changes):
 
 @pytest.fixture
 def cluster(workdir, monkeypatch):
-    """Stores what node2 sees. node3 only votes. A node that is off is fenced."""
+    """Stores what node2 sees. node3 only votes. An `off` node is fenced."""
     def store(*pairs, off=(), silent=(), constraints="", meta="", defaults=""):
         online = [node for node in NODES if node not in off]
         path.write_text(CIB.format(
@@ -152,7 +153,8 @@ def test_deleted_image_is_critical(cluster):
     cluster(pair(**ALONE, deleted_image="/vm0.img"),
             meta="<nvpair id='r' name='target-role' value='Stopped'/>")
     found = conditions()
-    assert list(found) == ["image-deleted", "guest-stopping"]
+    assert next(iter(found)) == "image-deleted"
+    assert "ONLY COPY" in found["guest-stopping"]["action"]
     assert "/vm0.img was deleted" in kemarictl("status", status=2)
     assert "--force" not in all_texts()
 
@@ -234,7 +236,7 @@ def test_node_that_is_cut_off(cluster, changes):
     overview = json.loads(kemarictl("overview", "--output-as=json"))
     assert overview["pairs"][0]["state"] == "unknown"
     assert overview["counts"]["down"] == 0
-    assert not any("force-" in each["command"] for each in overview["diagnosis"])
+    assert all("force-" not in row["command"] for row in overview["diagnosis"])
     texts = all_texts()
     assert "may run on the other hosts" in texts
     assert "frozen" not in texts and "guest is down" not in texts
@@ -262,8 +264,11 @@ def test_vm_is_not_stopped_while_its_qemu_exists(cluster):
 
 def test_host_whose_pacemaker_stops_is_not_offline(cluster):
     cluster(pair(**ALONE))
-    run("cibadmin", "--modify", "--xml-text",
-        "<node_state id='2' crmd='offline' join='down' expected='down'/>")
+    run("cibadmin", "--modify", "--allow-create", "--scope=status",
+        "--xml-text",
+        "<node_state id='2'><transient_attributes id='2'>"
+        "<instance_attributes id='a'><nvpair id='b' name='shutdown' value='1'/>"
+        "</instance_attributes></transient_attributes></node_state>")
     text = conditions()["no-standby-host"]["text"]
     assert "its Pacemaker is stopped" in text and "offline" not in text
 

@@ -45,7 +45,8 @@ static const char *doubt_definition(const struct kmr_info_pair *pair)
         return NULL;
     }
     return kmr_ctl_text(
-        "first put %s back into the definition, because it has the guest's data",
+        "first put %s back into the definition, because it has the "
+        "guest's data",
         pair->redefined_disks[0]->current);
 }
 
@@ -246,7 +247,8 @@ static const char *qualify(const struct kmr_ctl_proposal *proposal)
     const char *command = commands[proposal->advice].command;
 
     return kmr_ctl_text(
-        "this node cannot tell whether the missing nodes are off, so look there first; only if they are off, run%s%s: %.*s%s",
+        "this node cannot tell whether the missing nodes are off, "
+        "so look there first; only if they are off, run%s%s: %.*s%s",
         *proposal->at ? " on " : "", proposal->at, (int)strcspn(command, "{"),
         command, proposal->vm ? proposal->vm->name : proposal->operand);
 }

@@ -3,10 +3,10 @@
 #define KMR_KEMARICTL_DOCTOR_ADVICE_H
 
 /*
- * The commands that a condition can advise, and that affect a guest or its data.
- * Each one is printed only if the guard would accept it, and if it would help.
- * None gives data up while an intact copy is known, and none overrules nodes
- * that this one merely cannot reach.
+ * The commands that a condition can advise, and that affect a guest or its
+ * data. Each one is printed only if the guard would accept it, and if it would
+ * help. None gives data up while an intact copy is known, and none overrules
+ * nodes that this one merely cannot reach.
  */
 
 #include "kemarictl/doctor/facts.h"
@@ -38,7 +38,8 @@ const char *kmr_ctl_advice_command(enum kmr_ctl_advice advice);
 
 /*
  * Returns NULL if the command may be advised, or else a scratch text to print
- * in its place. This may narrow `at` down to the node on which it loses nothing.
+ * in its place. This may narrow `at` down to the node on which it loses
+ * nothing.
  */
 const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
                                  struct kmr_ctl_proposal *proposal);

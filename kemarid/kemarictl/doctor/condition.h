@@ -69,9 +69,9 @@ struct kmr_ctl_condition {
     unsigned is, explains;
 
     /*
-     * A row has at most one of these. They run once, or for each VM, node in the
-     * CIB, node with a survey, or <primitive> of a VM. Without any, the check of
-     * an earlier row or a command reports it.
+     * A row has at most one of these. They run once, or for each VM, node in
+     * the CIB, node with a survey, or <primitive> of a VM. Without any, the
+     * check of an earlier row or a command reports it.
      */
     void (*check)(struct kmr_ctl_facts *facts);
     void (*check_vm)(struct kmr_ctl_facts *facts,

@@ -3,9 +3,9 @@
 #define KMR_KEMARICTL_DOCTOR_FACTS_H
 
 /*
- * What the checks of the conditions can see: a snapshot of the cluster, arranged
- * by node and by VM. Any source may be missing. A check then reports nothing,
- * because the status already says which daemon does not answer.
+ * What the checks of the conditions can see: a snapshot of the cluster,
+ * arranged by node and by VM. Any source may be missing. A check then reports
+ * nothing, because the status already says which daemon does not answer.
  *
  * The facts are scratch values, and point into the snapshot.
  */

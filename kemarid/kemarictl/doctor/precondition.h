@@ -17,7 +17,9 @@ enum kmr_ctl_occasion {
     KMR_CTL_OCCASION_FIRST_START = 1 << 2, /* which creates the resource */
     KMR_CTL_OCCASION_START = 1 << 3,
     KMR_CTL_OCCASION_BOOT = 1 << 4, /* by the agent, also after a failure */
-    /* A VM that exists may start on a bad day, even if it cannot be protected. */
+    /*
+     * A VM that exists may start on a bad day, even if it cannot be protected.
+     */
     KMR_CTL_OCCASION_NEW_VM = KMR_CTL_OCCASION_ADOPT | KMR_CTL_OCCASION_DEFINE |
                               KMR_CTL_OCCASION_FIRST_START,
     KMR_CTL_OCCASION_ANY_BOOT = KMR_CTL_OCCASION_NEW_VM |
@@ -38,7 +40,8 @@ kmr_err kmr_ctl_precondition_provide(struct kmr_ctl_cluster *cluster);
 
 /*
  * Does both for a boot on this `node`, and needs only the configuration. It
- * prints only to stderr, and fails only if the boot could damage the VM's disks.
+ * prints only to stderr, and fails only if the boot could damage the VM's
+ * disks.
  */
 kmr_err kmr_ctl_precondition_check_boot(struct kmr_ctl_cluster *cluster,
                                         const char *node);

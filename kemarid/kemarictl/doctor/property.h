@@ -20,7 +20,9 @@ struct kmr_ctl_property {
 struct kmr_ctl_property **kmr_ctl_property_list(
     const struct kmr_ctl_facts *facts, const char *names);
 
-/* Reports a case with its {name}, {value}, and a {command} that sets `wanted`. */
+/*
+ * Reports a case with its {name}, {value}, and a {command} that sets `wanted`.
+ */
 void kmr_ctl_property_report(struct kmr_ctl_facts *facts,
                              const struct kmr_ctl_property *property,
                              const char *wanted);

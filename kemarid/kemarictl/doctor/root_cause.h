@@ -11,8 +11,8 @@
 
 /*
  * Evaluates the conditions of the status. Gives the status and each pair its
- * `diagnosis`, and each pair its `verdict`, `unmet` and `unsafe_fencing`, all as
- * scratch values. The pairs' critical nodes should be marked.
+ * `diagnosis`, and each pair its `verdict`, `unmet` and `unsafe_fencing`, all
+ * as scratch values. The pairs' critical nodes should be marked.
  *
  * Returns all findings, including those that concern no VM.
  */

@@ -17,7 +17,9 @@ extern const struct kmr_ctl_condition kmr_ctl_rows_local[], kmr_ctl_rows_sbd[],
     kmr_ctl_rows_hypervisor[], kmr_ctl_rows_storage[], kmr_ctl_rows_network[],
     kmr_ctl_rows_reports[];
 
-/* Returns true if Pacemaker relies on the watchdog of `node`, or any for NULL. */
+/*
+ * Returns true if Pacemaker relies on the watchdog of `node`, or any for NULL.
+ */
 bool kmr_ctl_rows_sbd_is_used(const struct kmr_ctl_facts *facts,
                               const char *node);
 
@@ -40,7 +42,9 @@ const struct kmr_info_unmet *kmr_ctl_rows_next_host_obstacle(
 void kmr_ctl_rows_next_host_blame(struct kmr_ctl_facts *facts,
                                   const struct kmr_info_unmet *obstacle);
 
-/* This check reports a host on which only others leave no room for a standby. */
+/*
+ * This check reports a host on which only others leave no room for a standby.
+ */
 void kmr_ctl_rows_next_host_check_others(struct kmr_ctl_facts *facts,
                                          const struct kmr_ctl_vm_facts *vm);
 

@@ -104,8 +104,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_data[] = {
         .explains = KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_NO_STANDBY,
         .check_vm = check_disks,
         .impact = "The guest would not find its data at a boot.",
-        .cause =
-            "the data of disk {name} is in {value}, which the definition does not name",
+        .cause = "the data of disk {name} is in {value}, which the "
+                 "definition does not name",
         .action = "to put that image back, run: {command}",
         .command = "kemarictl edit {vm}",
     },
@@ -133,8 +133,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_data[] = {
         .explains = KMR_CTL_PLIGHT_DOWN,
         .check_vm = check_restored,
         .impact = "This replica is inconsistent, and cannot boot.",
-        .cause =
-            "an interrupted restore has overwritten a part of the replica on {name}",
+        .cause = "an interrupted restore has overwritten a part of the "
+                 "replica on {name}",
         .action = "{wanted}",
     },
     /*

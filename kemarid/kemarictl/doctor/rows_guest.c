@@ -191,8 +191,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .impact = "The guest runs, but the end of its QEMU would lose a disk.",
         .cause =
             "{value} was deleted on {name}, and no other replica is current",
-        .action =
-            "do not stop the guest; to save the data on a standby, run: {command}",
+        .action = "do not stop the guest; to save the data on a standby, run: "
+                  "{command}",
         .command = "kemarictl protect {vm}",
     },
     /* This node reaches neither the quorum nor a majority of its voters. */
@@ -203,8 +203,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .is = KMR_CTL_PLIGHT_CUT_OFF,
         .check_vm = check_cut_off,
         .impact = "It is unknown whether the guest runs.",
-        .cause =
-            "{name} is cut off, and the guest may run on the other hosts, so look at the status there",
+        .cause = "{name} is cut off, and the guest may run on the other "
+                 "hosts, so look at the status there",
     },
     /* It should run, but has no QEMU. */
     {

@@ -135,8 +135,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_hypervisor[] = {
         .topic = "emulator",
         .severity = KMR_CTL_SEVERITY_WARNING,
         .check = check_emulator,
-        .cause =
-            "no kemari-qemu package is installed, and kemari.conf sets no emulator",
+        .cause = "no kemari-qemu package is installed, and kemari.conf sets "
+                 "no emulator",
         .action = "every domain must name a patched QEMU in <emulator>",
     },
     /* AppArmor does not let libvirtd run it. */
@@ -145,8 +145,10 @@ const struct kmr_ctl_condition kmr_ctl_rows_hypervisor[] = {
         .topic = "emulator",
         .severity = KMR_CTL_SEVERITY_ERROR,
         .cause = "AppArmor prevents libvirtd from running {name}",
-        .action =
-            "add '{name} PUx,' to /etc/apparmor.d/local/usr.sbin.libvirtd, '{name} rmix,' to /etc/apparmor.d/local/abstractions/libvirt-qemu, and run: {command}",
+        .action = "add '{name} PUx,' to "
+                  "/etc/apparmor.d/local/usr.sbin.libvirtd, '{name} rmix,' to "
+                  "/etc/apparmor.d/local/abstractions/libvirt-qemu, and run: "
+                  "{command}",
         .command = "systemctl reload apparmor",
     },
     /* Debian has newer fixes for its QEMU release. */
@@ -164,8 +166,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_hypervisor[] = {
         .topic = "guard",
         .severity = KMR_CTL_SEVERITY_WARNING,
         .check = check_hook,
-        .cause =
-            "libvirt may start a second copy of a VM here, because its hook is {value}",
+        .cause = "libvirt may start a second copy of a VM here, because its "
+                 "hook is {value}",
         .action = "{wanted} " HOOK ", and then: systemctl reload libvirtd",
     },
     /* Automatic NUMA balancing is on. */
@@ -174,21 +176,21 @@ const struct kmr_ctl_condition kmr_ctl_rows_hypervisor[] = {
         .topic = "paging",
         .severity = KMR_CTL_SEVERITY_WARNING,
         .check = check_paging,
-        .cause =
-            "automatic NUMA balancing makes checkpoints copy pages that a guest only reads",
-        .action =
-            "add 'kernel.numa_balancing = 0' to /etc/sysctl.d/90-kemari.conf, and run: sysctl --system",
+        .cause = "automatic NUMA balancing makes checkpoints copy pages that "
+                 "a guest only reads",
+        .action = "add 'kernel.numa_balancing = 0' to "
+                  "/etc/sysctl.d/90-kemari.conf, and run: sysctl --system",
     },
     /* Transparent huge pages are off. */
     {
         .id = "huge-pages-off",
         .topic = "paging",
         .severity = KMR_CTL_SEVERITY_WARNING,
-        .cause =
-            "anonymous memory has no transparent huge pages, so a guest is slow after a failover",
-        .action =
-            "add 'w " THP_SETTING
-            " - - - - madvise' to /etc/tmpfiles.d/thp.conf, and run: systemd-tmpfiles --create",
+        .cause = "anonymous memory has no transparent huge pages, so a guest "
+                 "is slow after a failover",
+        .action = "add 'w " THP_SETTING
+                  " - - - - madvise' to /etc/tmpfiles.d/thp.conf, and run: "
+                  "systemd-tmpfiles --create",
     },
     {},
 };

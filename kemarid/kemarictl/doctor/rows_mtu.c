@@ -97,8 +97,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_mtu[] = {
         .check = check_paths,
         .cause =
             "packets of {value} bytes do not reach {name}, but small ones do",
-        .action =
-            "set the same MTU on both nodes and on the switch ports between them",
+        .action = "set the same MTU on both nodes and on the switch ports "
+                  "between them",
     },
     /* That node does not answer pings. */
     {

@@ -96,10 +96,10 @@ const struct kmr_ctl_condition kmr_ctl_rows_network[] = {
         .id = "link-slow",
         .topic = "replication",
         .severity = KMR_CTL_SEVERITY_WARNING,
-        .cause =
-            "{name} runs at only {value} Mbit/s, so busy guests will be throttled",
-        .action =
-            "set replication_address in [node] of kemari.conf to the address of a faster NIC",
+        .cause = "{name} runs at only {value} Mbit/s, so busy guests will be "
+                 "throttled",
+        .action = "set replication_address in [node] of kemari.conf to the "
+                  "address of a faster NIC",
     },
     /* A guest has `network_probes = no`. */
     {
@@ -116,8 +116,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_network[] = {
         .topic = "network",
         .severity = KMR_CTL_SEVERITY_WARNING,
         .check = check_bridges,
-        .cause =
-            "{name} runs STP through /sbin/bridge-stp, so a new standby has no network for up to {value} s",
+        .cause = "{name} runs STP through /sbin/bridge-stp, so a new standby "
+                 "has no network for up to {value} s",
         .action = "if the bridge has only one uplink, run: {command}",
         .command = "ip link set {name} type bridge stp_state 0",
     },

@@ -199,11 +199,11 @@ static void check_apart(struct kmr_ctl_facts *facts,
     if (!*vm->pair->primary.node || vm->pair->stale) {
         return;
     }
-    KMR_XML_EACH(
-        constraint, facts->config,
-        "constraints/rsc_colocation[(@rsc | */resource_ref/@id)[.='%s' or .='%s']]"
-        "[not(resource_set[2])]",
-        vm->id, clone_of(vm)) {
+    KMR_XML_EACH(constraint, facts->config,
+                 "constraints/rsc_colocation[(@rsc | "
+                 "*/resource_ref/@id)[.='%s' or .='%s']]"
+                 "[not(resource_set[2])]",
+                 vm->id, clone_of(vm)) {
         if (kmr_ctl_cib_score(kmr_ctl_cib_prop(constraint, "score")) ==
             -KMR_CTL_INFINITY) {
             check_apart_from(facts, vm, constraint);

@@ -36,8 +36,8 @@ static void check_heartbeats(struct kmr_ctl_facts *facts,
                              const struct kmr_ctl_node_facts *node)
 {
     const char **senders = NULL;
-    const char *action =
-        "they need a key: run corosync-keygen, and copy /etc/corosync/authkey to all nodes";
+    const char *action = "they need a key: run corosync-keygen, and copy "
+                         "/etc/corosync/authkey to all nodes";
 
     KMR_INFO_EACH(link, node->survey.silent_links) {
         if (kmr_ctl_facts_node(facts, link->node)->member.corosync) {
@@ -132,8 +132,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_peers[] = {
         .explains = KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD |
                     KMR_CTL_PLIGHT_NO_STANDBY,
         .check = check_protocol,
-        .cause =
-            "{name} runs Kemari 0.2 or older, so its messages are refused, and no VM boots",
+        .cause = "{name} runs Kemari 0.2 or older, so its messages are "
+                 "refused, and no VM boots",
         .action = "upgrade it to 0.3 first",
     },
     /* Corosync has a key file, unless `tls` is not `auto`. */

@@ -37,7 +37,8 @@ static void check_throttled(struct kmr_ctl_facts *facts,
     }
     if (pair->shadows_exceeded) {
         cause = kmr_ctl_text(
-            "it writes more new memory than its %lld MiB of shadows hold, so whole pages are sent",
+            "it writes more new memory than its %lld MiB of shadows "
+            "hold, so whole pages are sent",
             pair->shadows_mib);
     }
     if (pair->bottleneck.present) {

@@ -213,8 +213,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_reports[] = {
         .topic = "clock",
         .severity = KMR_CTL_SEVERITY_WARNING,
         .check_survey = compare_clock,
-        .cause =
-            "the clock of {name} is {value} this node's, so events may be listed out of order",
+        .cause = "the clock of {name} is {value} this node's, so events may "
+                 "be listed out of order",
         .action = "install chrony there",
     },
     {},

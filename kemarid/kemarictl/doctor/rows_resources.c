@@ -82,9 +82,8 @@ static void check_operations(struct kmr_ctl_facts *facts,
                       .value = action);
     }
     /* The agent does not override a value that the administrator has set. */
-    if (kmr_xml_find(
-            primitive,
-            "operations/op[@name='demote' or @name='stop'][@on-fail!='block']")) {
+    if (kmr_xml_find(primitive, "operations/op[@name='demote' or "
+                                "@name='stop'][@on-fail!='block']")) {
         KMR_CTL_UNMET(facts, .row = "on-fail-set", .name = id);
     }
 }
@@ -197,8 +196,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
         .id = "timeout-missing",
         .topic = "resources",
         .severity = KMR_CTL_SEVERITY_WARNING,
-        .cause =
-            "{name} has no {value} timeout, so its guest gets only 15 s to shut down",
+        .cause = "{name} has no {value} timeout, so its guest gets only 15 s "
+                 "to shut down",
         .action = "add the operations in " CRMSH_PAGE,
     },
     /* Its demote or stop has another `on-fail` than `block`. */
@@ -206,10 +205,10 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
         .id = "on-fail-set",
         .topic = "resources",
         .severity = KMR_CTL_SEVERITY_WARNING,
-        .cause =
-            "{name} has an on-fail setting with which a drain can end before the guest has left",
-        .command =
-            "pcs resource update {name} op demote timeout=240s op stop timeout=120s",
+        .cause = "{name} has an on-fail setting with which a drain can end "
+                 "before the guest has left",
+        .command = "pcs resource update {name} op demote timeout=240s op stop "
+                   "timeout=120s",
     },
     /* Its `kemari-migration` is unknown. */
     {

@@ -70,13 +70,14 @@ static void describe_quorum(struct kmr_ctl_facts *facts)
         KMR_CTL_UNMET(
             facts,
             .value =
-                "three nodes; to survive a failure while one is off, add a vote-only node");
+                "three nodes; to survive a failure while one is off, add a "
+                "vote-only node");
     } else if (nodes == 4 && !kmr_ctl_facts_has_qdevice() &&
                kmr_ctl_rows_sbd_watchdog_s(facts) == 0) {
         KMR_CTL_UNMET(
-            facts,
-            .value =
-                "four nodes; guests with replicated or reserved disks survive a failure while one is off");
+            facts, .value =
+                       "four nodes; guests with replicated or reserved disks "
+                       "survive a failure while one is off");
     }
 }
 
@@ -201,8 +202,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_services[] = {
         .topic = "encryption",
         .severity = KMR_CTL_SEVERITY_ERROR,
         .check = check_encryption,
-        .cause =
-            "corosync is not encrypted, so anyone on the cluster network can become root on all nodes",
+        .cause = "corosync is not encrypted, so anyone on the cluster "
+                 "network can become root on all nodes",
         .action = "{wanted}run: {command}",
         .command = "pcs cluster config update crypto cipher=aes256 hash=sha256",
     },

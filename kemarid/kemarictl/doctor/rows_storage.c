@@ -118,8 +118,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_storage[] = {
         .topic = "storage",
         .severity = KMR_CTL_SEVERITY_WARNING,
         .check = check_files,
-        .cause =
-            "the file system of {name} is {value} % full, and a full one stops guests",
+        .cause = "the file system of {name} is {value} % full, and a full "
+                 "one stops guests",
         .action = "free some space",
     },
     /* So is the thin pool of a volume. */
@@ -135,8 +135,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_storage[] = {
         .id = "pool-queues",
         .topic = "storage",
         .severity = KMR_CTL_SEVERITY_WARNING,
-        .cause =
-            "when the thin pool {name} is full, guests stall for a minute before they move",
+        .cause = "when the thin pool {name} is full, guests stall for a "
+                 "minute before they move",
         .command = "lvchange --errorwhenfull y {name}",
     },
     /* It would corrupt a replica. */
@@ -160,8 +160,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_storage[] = {
         .topic = "resources",
         .severity = KMR_CTL_SEVERITY_WARNING,
         .cause = "{name} may get another firmware at each boot",
-        .action =
-            "in {value}, replace firmware='efi' by the <loader> that `virsh dumpxml` shows",
+        .action = "in {value}, replace firmware='efi' by the <loader> that "
+                  "`virsh dumpxml` shows",
     },
     {},
 };

@@ -64,8 +64,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_system[] = {
         .topic = "clock",
         .severity = KMR_CTL_SEVERITY_WARNING,
         .check = check_clock,
-        .cause =
-            "the clock is not synchronized, so events may be listed out of order",
+        .cause = "the clock is not synchronized, so events may be listed out "
+                 "of order",
         .action = "install chrony",
     },
     /* unattended-upgrades may upgrade Corosync. */
@@ -85,8 +85,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_system[] = {
         .topic = "updates",
         .severity = KMR_CTL_SEVERITY_WARNING,
         .cause = "unattended-upgrades may reboot all nodes at once",
-        .action =
-            "set Unattended-Upgrade::Automatic-Reboot \"false\", or a different Automatic-Reboot-Time on each node",
+        .action = "set Unattended-Upgrade::Automatic-Reboot \"false\", or a "
+                  "different Automatic-Reboot-Time on each node",
     },
     {},
 };

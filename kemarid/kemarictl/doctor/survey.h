@@ -112,8 +112,8 @@ KMR_INFO_TYPE(survey, KMR_CTL_SURVEY);
 void kmr_ctl_survey_settings(struct kmr_info_survey *survey);
 
 /*
- * Sets the task's members, apart from the bonds. `cluster` has kemarid's status.
- * This blocks while a VM's storage hangs.
+ * Sets the task's members, apart from the bonds. `cluster` has kemarid's
+ * status. This blocks while a VM's storage hangs.
  */
 void kmr_ctl_survey_inspect(const struct kmr_ctl_cluster *cluster,
                             struct kmr_info_survey *survey);

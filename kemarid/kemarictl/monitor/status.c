@@ -584,11 +584,12 @@ KMR_CTL_COMMAND(status) = {
     .options = status_options,
     .group = KMR_CTL_GROUP_MONITORING,
     .summary = "Show the state of all VMs, or the details of one",
-    .details =
-        "Exit status: 0 OK, 1 WARNING (for example, no standby), "
-        "2 CRITICAL (a VM is\n"
-        "down, or there is no quorum), 3 UNKNOWN (kemarid does not answer here\n"
-        "or on a guest's node, or a VM is stopped and Pacemaker does not answer).",
+    .details = "Exit status: 0 OK, 1 WARNING (for example, no standby), "
+               "2 CRITICAL (a VM is\n"
+               "down, or there is no quorum), 3 UNKNOWN (kemarid does not "
+               "answer here\n"
+               "or on a guest's node, or a VM is stopped and Pacemaker "
+               "does not answer).",
     .unprivileged = true,
     .main = status_main,
 };

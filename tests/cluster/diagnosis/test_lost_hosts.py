@@ -24,7 +24,7 @@ def test_guest_is_unknown_without_quorum(site, role):
     votes, = (each for each in held["diagnosis"]
               if each["id"] == "votes-missing")
     assert (held["state"], votes["command"]) == ("unknown", "")
-    assert f"are off, run on {survivor}: kemarictl force-quorum" in votes["text"]
+    assert f"off, run on {survivor}: kemarictl force-quorum" in votes["text"]
     faults.repair()
 
 
