@@ -280,16 +280,16 @@ kemarid_kemarictl_libkmrcheck_a_SOURCES = \
 	%D%/util/scratch.c %D%/util/scratch.h \
 	%D%/check/boot_risk.c %D%/check/boot_risk.h \
 	%D%/check/context.c %D%/check/context.h \
-	%D%/check/device.c %D%/check/device.h \
+	%D%/check/device.c \
 	%D%/check/device_map.c %D%/check/device_map.h \
-	%D%/check/disk.c %D%/check/disk.h \
-	%D%/check/disk_source.c %D%/check/disk_source.h \
+	%D%/check/disk.c \
+	%D%/check/disk_source.c \
 	%D%/check/domain.c %D%/check/domain.h \
 	%D%/check/edit.c %D%/check/edit.h \
 	%D%/check/emulator.c %D%/check/emulator.h \
 	%D%/check/finding.c %D%/check/finding.h \
-	%D%/check/firmware.c %D%/check/firmware.h \
-	%D%/check/host.c %D%/check/host.h \
-	%D%/check/tpm.c %D%/check/tpm.h \
+	%D%/check/firmware.c \
+	%D%/check/host.c \
+	%D%/check/tpm.c \
 	%D%/check/libvirt.c %D%/check/libvirt.h \
-	%D%/check/machine.c %D%/check/machine.h
+	%D%/check/machine.c %D%/check/parts.h

@@ -372,19 +372,6 @@ static void test_poweroff(void **state)
     run_for(500);
 }
 
-static enum kmr_emulator_kind checked;
-static bool check_done;
-
-static void on_checked(enum kmr_emulator_kind what, const char *text,
-                       const struct kmr_emulator *has, void *user)
-{
-    (void)has;
-    (void)user;
-    checked = what;
-    check_done = true;
-    print_message("emulator: %d %s\n", what, text);
-}
-
 /* A patched emulator sends engine events. A stock one must be recognized. */
 static void test_engine_event(void **state)
 {
@@ -397,14 +384,15 @@ static void test_engine_event(void **state)
     char cmd[KMR_QMP_COMMAND_MAX];
 
     (void)state;
-    kmr_emulator_probe(emulator, on_checked, NULL);
-    assert_true(check_done);
+    const struct kmr_emulator *probed = kmr_emulator_probe(emulator);
+
+    print_message("emulator: %d %s\n", probed->kind, probed->detail);
     start(KMR_DOMXML_PRIMARY);
     strcpy(cmd, KMR_QMP("query-kemari"));
-    if (checked == KMR_EMULATOR_UNPATCHED) {
+    if (probed->kind == KMR_EMULATOR_UNPATCHED) {
         assert_int_equal(execute_qmp(cmd, 5000), -EREMOTEIO);
     } else {
-        assert_int_equal(checked, KMR_EMULATOR_PATCHED);
+        assert_int_equal(probed->kind, KMR_EMULATOR_PATCHED);
         assert_int_equal(execute_qmp(cmd, 5000), 0);
         assert_int_equal(kmr_qmp_parse_query(answer.text, &st), 0);
         assert_int_equal(st.role, KMR_ENGINE_ROLE_NONE);

@@ -7,8 +7,8 @@
 #include "kemarictl/check/finding.h"
 
 G_GNUC_PRINTF(5, 0)
-static json_t *report(struct kmr_check *check, bool error, const xmlNode *node,
-                      const char *label, const char *format, va_list args)
+static void report(struct kmr_check *check, bool error, const xmlNode *node,
+                   const char *label, const char *format, va_list args)
 {
     g_autofree char *problem = g_strdup_vprintf(format, args);
     struct kmr_finding *finding =
@@ -16,31 +16,27 @@ static json_t *report(struct kmr_check *check, bool error, const xmlNode *node,
                         problem);
 
     finding->tag = node ? g_strdup((const char *)node->name) : NULL;
-    return finding->edits;
+    check->fix = finding->edits;
 }
 
-json_t *kmr_check_error(struct kmr_check *check, const xmlNode *node,
-                        const char *label, const char *format, ...)
+void kmr_check_error(struct kmr_check *check, const xmlNode *node,
+                     const char *label, const char *format, ...)
 {
-    json_t *edits;
     va_list args;
 
     va_start(args, format);
-    edits = report(check, true, node, label, format, args);
+    report(check, true, node, label, format, args);
     va_end(args);
-    return edits;
 }
 
-json_t *kmr_check_warning(struct kmr_check *check, const xmlNode *node,
-                          const char *label, const char *format, ...)
+void kmr_check_warning(struct kmr_check *check, const xmlNode *node,
+                       const char *label, const char *format, ...)
 {
-    json_t *edits;
     va_list args;
 
     va_start(args, format);
-    edits = report(check, false, node, label, format, args);
+    report(check, false, node, label, format, args);
     va_end(args);
-    return edits;
 }
 
 const char *kmr_check_attr(const xmlNode *node, const char *attr,
@@ -113,7 +109,7 @@ void kmr_check_driver_attrs(struct kmr_check *check, const xmlNode *device,
         "txmode",        "type",          NULL,
     };
     const xmlNode *driver = kmr_xml_child(device, "driver");
-    json_t *edits = NULL;
+    bool reported = false;
 
     for (const xmlAttr *attr = driver ? driver->properties : NULL; attr;
          attr = attr->next) {
@@ -123,11 +119,11 @@ void kmr_check_driver_attrs(struct kmr_check *check, const xmlNode *device,
             kmr_xml_prop_is(driver, name, "off")) {
             continue;
         }
-        if (!edits) {
-            edits = kmr_check_error(
-                check, driver, label,
-                "some driver options are not tested with Kemari");
+        if (!reported) {
+            reported = true;
+            kmr_check_error(check, driver, label,
+                            "some driver options are not tested with Kemari");
         }
-        kmr_edit_remove_attribute(edits, name);
+        kmr_edit_remove_attribute(check->fix, name);
     }
 }

@@ -27,6 +27,7 @@
 
 struct kmr_check {
     GPtrArray *findings; /* the result (finding.h) */
+    json_t *fix;         /* the edits of the finding that was added last */
     const struct kmr_ctl_domain *domain;
     const xmlNode *root;                 /* its <domain> element */
     bool replicated_disks;               /* false for shared storage */
@@ -39,14 +40,14 @@ struct kmr_check {
 
 /*
  * Adds an error or a warning about `node`, which is NULL for a problem of the
- * host. `label` names the subject for the user. Returns the finding's empty
- * list of edits (a borrowed reference), to which the caller adds the fix.
+ * host. `label` names the subject for the user. The caller then adds the
+ * edits to `check->fix`.
  */
-json_t *kmr_check_error(struct kmr_check *check, const xmlNode *node,
-                        const char *label, const char *format, ...)
+void kmr_check_error(struct kmr_check *check, const xmlNode *node,
+                     const char *label, const char *format, ...)
     G_GNUC_PRINTF(4, 5);
-json_t *kmr_check_warning(struct kmr_check *check, const xmlNode *node,
-                          const char *label, const char *format, ...)
+void kmr_check_warning(struct kmr_check *check, const xmlNode *node,
+                       const char *label, const char *format, ...)
     G_GNUC_PRINTF(4, 5);
 
 /* Returns the attribute `attr` of `node` as a scratch value, or `fallback`. */

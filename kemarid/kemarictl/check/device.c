@@ -7,7 +7,7 @@
  * `kemarictl check` reports each problem with `edits`: the changes to the XML
  * that fix it, which `kemarictl import` can apply (edit.h).
  */
-#include "kemarictl/check/device.h"
+#include "kemarictl/check/parts.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -97,27 +97,26 @@ static void check_model(struct kmr_check *check, const xmlNode *node,
 {
     struct kmr_device_rejection rejection;
     struct kmr_device_map device;
-    json_t *edits;
 
     if (!kmr_device_map_find(node, &device) || !device.type[0] ||
         kmr_check_type_supported(check, device.type, &rejection)) {
         return;
     }
     if (!device.value[0]) {
-        edits = kmr_check_error(check, node, label,
-                                "the default %s (QEMU device %s) is %s",
-                                device.attr, device.type, rejection.reason);
+        kmr_check_error(check, node, label,
+                        "the default %s (QEMU device %s) is %s", device.attr,
+                        device.type, rejection.reason);
     } else if (strcmp(device.value, device.type) == 0) {
-        edits = kmr_check_error(check, node, label, "%s='%s' is %s",
-                                device.attr, device.value, rejection.reason);
+        kmr_check_error(check, node, label, "%s='%s' is %s", device.attr,
+                        device.value, rejection.reason);
     } else {
-        edits = kmr_check_error(check, node, label,
-                                "%s='%s' (QEMU device %s) is %s", device.attr,
-                                device.value, device.type, rejection.reason);
+        kmr_check_error(check, node, label, "%s='%s' (QEMU device %s) is %s",
+                        device.attr, device.value, device.type,
+                        rejection.reason);
     }
-    replace_model(edits, node);
-    if (json_array_size(edits) == 0) {
-        kmr_check_add_advice(edits, &rejection);
+    replace_model(check->fix, node);
+    if (json_array_size(check->fix) == 0) {
+        kmr_check_add_advice(check->fix, &rejection);
     }
 }
 
@@ -129,7 +128,6 @@ static void check_nic_backend(struct kmr_check *check, const xmlNode *nic,
 {
     const char *setting = kmr_domxml_backends_unsupported_nic(nic);
     g_autoptr(xmlDoc) doc = NULL;
-    json_t *edits;
     const char *network =
         kmr_check_attr(kmr_xml_child(nic, "source"), "network", "");
 
@@ -139,25 +137,24 @@ static void check_nic_backend(struct kmr_check *check, const xmlNode *nic,
             kmr_domxml_backends_unsupported_nic(xmlDocGetRootElement(doc));
     }
     if (setting) {
-        edits = kmr_check_error(check, nic, label,
-                                "%s does not survive a takeover", setting);
+        kmr_check_error(check, nic, label, "%s does not survive a takeover",
+                        setting);
     } else if (strcmp(type, "user") == 0) {
-        edits = kmr_check_warning(check, nic, label,
-                                  "type='user' " KMR_FINDING_HOST_ONLY);
+        kmr_check_warning(check, nic, label,
+                          "type='user' " KMR_FINDING_HOST_ONLY);
     } else if (kmr_xml_find(xmlDocGetRootElement(doc),
                             "self::*[bridge][not(forward/@mode='bridge')]")) {
-        edits = kmr_check_warning(check, nic, label,
-                                  "the network '%s' " KMR_FINDING_HOST_ONLY,
-                                  network);
+        kmr_check_warning(check, nic, label,
+                          "the network '%s' " KMR_FINDING_HOST_ONLY, network);
     } else if (!doc && strcmp(type, "network") == 0) {
-        edits = kmr_check_warning(check, nic, label,
-                                  "if the network '%s' uses NAT, a takeover "
-                                  "breaks the guest's connections",
-                                  network);
+        kmr_check_warning(check, nic, label,
+                          "if the network '%s' uses NAT, a takeover "
+                          "breaks the guest's connections",
+                          network);
     } else {
         return;
     }
-    kmr_edit_manual(edits, "use a bridge to the LAN");
+    kmr_edit_manual(check->fix, "use a bridge to the LAN");
 }
 
 static void check_interface(struct kmr_check *check, const xmlNode *nic)
@@ -166,25 +163,23 @@ static void check_interface(struct kmr_check *check, const xmlNode *nic)
                                              "ethernet", "user",    NULL };
     const char *label =
         kmr_check_label(nic, kmr_ctl_xml_str(nic, "mac/@address"));
-    json_t *edits;
     const char *type = kmr_check_attr(nic, "type", "user");
 
     if (!g_strv_contains(supported, type)) {
-        edits = kmr_check_error(check, nic, label, "with type='%s', %s", type,
-                                strcmp(type, "hostdev") == 0
-                                    ? "a NIC of this host is passed through"
-                                    : "outgoing packets cannot be buffered");
-        kmr_edit_set_attribute(edits, "type", "bridge");
-        kmr_edit_set_child(edits, "<source bridge='br0'/>");
-        kmr_edit_set_child(edits, "<model type='virtio'/>");
-        kmr_edit_manual(edits, "replace br0 with the name of your bridge");
+        kmr_check_error(check, nic, label, "with type='%s', %s", type,
+                        strcmp(type, "hostdev") == 0
+                            ? "a NIC of this host is passed through"
+                            : "outgoing packets cannot be buffered");
+        kmr_edit_set_attribute(check->fix, "type", "bridge");
+        kmr_edit_set_child(check->fix, "<source bridge='br0'/>");
+        kmr_edit_set_child(check->fix, "<model type='virtio'/>");
+        kmr_edit_manual(check->fix, "replace br0 with the name of your bridge");
         return;
     }
     if (kmr_xml_child(nic, "teaming")) {
-        edits = kmr_check_error(
-            check, nic, label,
-            "teaming with a passed-through NIC is not supported");
-        kmr_edit_remove_child(edits, "teaming");
+        kmr_check_error(check, nic, label,
+                        "teaming with a passed-through NIC is not supported");
+        kmr_edit_remove_child(check->fix, "teaming");
     }
     check_nic_backend(check, nic, label, type);
     check_model(check, nic, label);
@@ -195,25 +190,25 @@ static void check_interface(struct kmr_check *check, const xmlNode *nic)
 static void check_graphics(struct kmr_check *check, const xmlNode *graphics)
 {
     const xmlNode *gl = kmr_xml_find(graphics, "gl[@enable='yes']");
-    json_t *edits;
     const char *type = kmr_check_attr(graphics, "type", "");
 
     if (strcmp(type, "vnc") != 0 && strcmp(type, "spice") != 0) {
-        edits = kmr_check_error(
-            check, graphics, "graphics",
-            "type='%s' is not supported, only VNC and SPICE are", type);
+        kmr_check_error(check, graphics, "graphics",
+                        "type='%s' is not supported, only VNC and SPICE are",
+                        type);
         /* Unless there is a supported display, the first one is converted. */
         if (kmr_xml_find(graphics,
                          "preceding-sibling::graphics | "
                          "../graphics[@type='vnc' or @type='spice']")) {
-            kmr_edit_remove(edits);
+            kmr_edit_remove(check->fix);
         } else {
-            kmr_edit_replace(edits, "<graphics type='vnc' autoport='yes'/>");
+            kmr_edit_replace(check->fix,
+                             "<graphics type='vnc' autoport='yes'/>");
         }
     } else if (gl) {
-        edits = kmr_check_error(check, gl, "graphics",
-                                "OpenGL ties the display to this host's GPU");
-        kmr_edit_remove(edits);
+        kmr_check_error(check, gl, "graphics",
+                        "OpenGL ties the display to this host's GPU");
+        kmr_edit_remove(check->fix);
     }
 }
 
@@ -222,33 +217,31 @@ static void check_video(struct kmr_check *check, const xmlNode *video)
     const xmlNode *model = kmr_xml_child(video, "model");
     const xmlNode *accel = kmr_xml_find(model, "acceleration[@accel3d='yes']");
     const xmlNode *vhost = kmr_xml_find(video, "driver[@name='vhostuser']");
-    json_t *edits;
 
     check_model(check, video, "video");
     if (accel) {
-        edits =
-            kmr_check_error(check, accel, "video",
-                            "with 3D acceleration, state is in the host's GPU, "
-                            "and cannot be replicated");
-        kmr_edit_remove(edits);
+        kmr_check_error(check, accel, "video",
+                        "with 3D acceleration, state is in the host's GPU, "
+                        "and cannot be replicated");
+        kmr_edit_remove(check->fix);
     }
     if (vhost) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, vhost, "video",
             "the state of a vhost-user process cannot be replicated");
-        kmr_edit_remove(edits);
+        kmr_edit_remove(check->fix);
     }
     if (kmr_xml_prop_is(model, "blob", "on")) {
-        edits = kmr_check_error(check, model, "video",
-                                "blob resources are not supported");
-        kmr_edit_remove_attribute(edits, "blob");
+        kmr_check_error(check, model, "video",
+                        "blob resources are not supported");
+        kmr_edit_remove_attribute(check->fix, "blob");
     }
     if (kmr_xml_prop_is(model, "type", "vga") &&
         kmr_xml_find(model, "@ram | @vgamem | @vram64 | @heads[.!=1]")) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, video, "video",
             "type='vga' has one head, and no ram, vgamem or vram64 attribute");
-        replace_video(edits, video);
+        replace_video(check->fix, video);
     }
 }
 
@@ -268,14 +261,12 @@ static void check_audio(struct kmr_check *check, const xmlNode *audio)
 
 static void check_controller(struct kmr_check *check, const xmlNode *node)
 {
-    json_t *edits;
-
     /* libvirt would accept this, and QEMU would then fail to start. */
     if (kmr_xml_find(node, "self::*[master][@index = "
                            "../controller[contains(@model, 'xhci')]/@index]")) {
-        edits = kmr_check_error(check, node, "controller",
-                                "an xHCI controller cannot have a companion");
-        kmr_edit_remove(edits);
+        kmr_check_error(check, node, "controller",
+                        "an xHCI controller cannot have a companion");
+        kmr_edit_remove(check->fix);
     } else {
         check_model(check, node, "controller");
     }
@@ -291,16 +282,15 @@ static void check_chardev(struct kmr_check *check, const xmlNode *node,
                                              "unix", "spiceport", "spicevmc",
                                              NULL };
     const char *type = kmr_check_attr(node, "type", "pty");
-    json_t *edits;
 
     if (!g_strv_contains(supported, type)) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, node, label,
             "the character device backend type='%s' is not supported", type);
         /* The guest keeps its port. */
-        kmr_edit_set_attribute(edits, "type", "pty");
+        kmr_edit_set_attribute(check->fix, "type", "pty");
         if (kmr_xml_child(node, "source")) {
-            kmr_edit_remove_child(edits, "source");
+            kmr_edit_remove_child(check->fix, "source");
         }
     }
     check_model(check, node, label);
@@ -309,16 +299,14 @@ static void check_chardev(struct kmr_check *check, const xmlNode *node,
 /* SPICE redirects a device only on request. Other backends do so at once. */
 static void check_redirdev(struct kmr_check *check, const xmlNode *node)
 {
-    json_t *edits;
-
     if (kmr_xml_prop_is(node, "type", "spicevmc")) {
         check_model(check, node, "redirdev");
         return;
     }
-    edits = kmr_check_error(
+    kmr_check_error(
         check, node, "redirdev",
         "the state of a redirected USB device cannot be replicated");
-    kmr_edit_remove(edits);
+    kmr_edit_remove(check->fix);
 }
 
 /*
@@ -383,9 +371,9 @@ static bool check_forbidden(struct kmr_check *check, const xmlNode *node)
 {
     for (size_t i = 0; i < G_N_ELEMENTS(forbidden); i++) {
         if (kmr_xml_findf(node, "self::%s", forbidden[i].step)) {
-            kmr_edit_remove(kmr_check_error(check, node,
-                                            host_resource_label(node), "%s",
-                                            forbidden[i].problem));
+            kmr_check_error(check, node, host_resource_label(node), "%s",
+                            forbidden[i].problem);
+            kmr_edit_remove(check->fix);
             return true;
         }
     }
@@ -400,7 +388,6 @@ void kmr_check_device(struct kmr_check *check, const xmlNode *node)
                                             "channel", NULL };
     const char *tag = (const char *)node->name;
     struct kmr_device_map device;
-    json_t *edits;
 
     if (g_strv_contains(non_devices, tag) || check_forbidden(check, node)) {
         return;
@@ -426,9 +413,8 @@ void kmr_check_device(struct kmr_check *check, const xmlNode *node)
     } else if (kmr_device_map_find(node, &device)) {
         check_model(check, node, tag);
     } else {
-        edits =
-            kmr_check_error(check, node, tag,
-                            "<%s> is unknown to this version of Kemari", tag);
-        kmr_edit_remove(edits);
+        kmr_check_error(check, node, tag,
+                        "<%s> is unknown to this version of Kemari", tag);
+        kmr_edit_remove(check->fix);
     }
 }

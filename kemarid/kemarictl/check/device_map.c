@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Maps the elements of a domain's XML to QEMU's device types. */
+#include "kemarictl/check/context.h"
 #include "kemarictl/check/device_map.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #define ANY "*"    /* Any value matches. */
@@ -156,64 +156,50 @@ static const struct {
     { "controller", "type", "isa", NULL, "type", ANY, NOTHING },
 };
 
-/* Handles a model that no rule matches: its name is used as the type. */
-static void map_unknown_model(const xmlNode *node, const char *attr,
-                              struct kmr_device_map *ret)
-{
-    ret->attr = attr;
-    kmr_xml_prop(node, attr, ret->value, sizeof(ret->value));
-    snprintf(ret->type, sizeof(ret->type), "%s",
-             ret->value[0] ? ret->value : "(none)");
-}
-
 /* Returns true if rule `i` matches `node`, and then fills in `ret`. */
 static bool apply_rule(size_t i, const xmlNode *node,
                        struct kmr_device_map *ret)
 {
     const xmlNode *holder =
         rules[i].child ? kmr_xml_child(node, rules[i].child) : node;
-    bool present;
+    const char *value = kmr_check_attr(holder, rules[i].attr, NULL);
+    bool takes_any = value && g_strcmp0(rules[i].value, ANY) == 0;
 
     if (rules[i].if_attr &&
         !kmr_xml_prop_is(node, rules[i].if_attr, rules[i].if_value)) {
         return false;
     }
-    present =
-        kmr_xml_prop(holder, rules[i].attr, ret->value, sizeof(ret->value));
-    /* The attribute must be present exactly if the rule has a value. */
-    if (rules[i].value ? !present : present) {
-        return false;
-    }
-    if (present && strcmp(rules[i].value, ANY) != 0 &&
-        strcmp(rules[i].value, ret->value) != 0) {
+    if (!takes_any && g_strcmp0(rules[i].value, value) != 0) {
         return false;
     }
     ret->attr = rules[i].attr;
-    snprintf(ret->type, sizeof(ret->type), "%s",
-             strcmp(rules[i].type, SAME) == 0 ? ret->value : rules[i].type);
+    ret->value = value ? value : "";
+    ret->type = strcmp(rules[i].type, SAME) == 0 ? ret->value : rules[i].type;
     return true;
 }
 
 bool kmr_device_map_find(const xmlNode *node, struct kmr_device_map *ret_device)
 {
-    struct kmr_device_map found = { 0 };
     const char *attr = NULL;
-    bool matched = false;
 
-    for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]) && !matched; i++) {
-        if (kmr_xml_is(node, rules[i].element)) {
-            attr = rules[i].if_attr ? rules[i].if_attr : rules[i].attr;
-            matched = apply_rule(i, node, &found);
+    for (size_t i = 0; i < G_N_ELEMENTS(rules); i++) {
+        if (!kmr_xml_is(node, rules[i].element)) {
+            continue;
         }
+        if (apply_rule(i, node, ret_device)) {
+            return true;
+        }
+        attr = rules[i].if_attr ? rules[i].if_attr : rules[i].attr;
     }
     /* `attr` is still NULL if the table has no rule for this element. */
     if (!attr) {
         return false;
     }
-    if (!matched) {
-        map_unknown_model(node, attr, &found);
-    }
-    *ret_device = found;
+    /* The name of a model that no rule matches is used as the type. */
+    const char *value = kmr_check_attr(node, attr, "");
+
+    *ret_device =
+        (struct kmr_device_map){ attr, value, *value ? value : "(none)" };
     return true;
 }
 

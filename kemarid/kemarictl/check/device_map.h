@@ -13,12 +13,11 @@
 
 #include "hypervisor/xmltree.h"
 
-#define KMR_DEVICE_MAP_MAX 64 /* buffer size for a model or type name */
-
+/* The texts are scratch values. */
 struct kmr_device_map {
-    const char *attr;               /* attribute that selects the model */
-    char value[KMR_DEVICE_MAP_MAX]; /* its value, or "" if absent */
-    char type[KMR_DEVICE_MAP_MAX];  /* QEMU type, or "" if none is added */
+    const char *attr;  /* attribute that selects the model */
+    const char *value; /* its value, or "" if absent */
+    const char *type;  /* QEMU type, or "" if none is added */
 };
 
 /*

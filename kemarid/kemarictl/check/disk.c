@@ -5,12 +5,11 @@
  *
  * `kemarictl check` prints the `edits` of each error as its fix (edit.h).
  */
-#include "kemarictl/check/disk.h"
+#include "kemarictl/check/parts.h"
 
 #include <string.h>
 
 #include "kemarictl/check/device_map.h"
-#include "kemarictl/check/disk_source.h"
 
 #define DEFAULT_SCSI_CONTROLLER "lsi53c895a"
 #define LETTERS 26
@@ -45,7 +44,6 @@ static void remove_conflicts(json_t *edits, const xmlNode *disk,
 {
     const xmlNode *address = kmr_xml_child(disk, "address");
     bool virtio = strcmp(bus, "virtio") == 0;
-
 
     /* IDE, SATA and SCSI disks need a 'drive' address; virtio rejects one. */
     if (address &&
@@ -99,7 +97,6 @@ static void check_scsi_controller(struct kmr_check *check, const xmlNode *disk,
                                   const char *label)
 {
     struct kmr_device_rejection rejection;
-    json_t *edits;
     const char *index =
         kmr_check_attr(kmr_xml_child(disk, "address"), "controller", "0");
 
@@ -113,11 +110,11 @@ static void check_scsi_controller(struct kmr_check *check, const xmlNode *disk,
         kmr_check_type_supported(check, DEFAULT_SCSI_CONTROLLER, &rejection)) {
         return;
     }
-    edits = kmr_check_error(
+    kmr_check_error(
         check, disk, label,
         "libvirt would add an unsupported SCSI controller for this disk");
     kmr_edit_add_device(
-        edits, "<controller type='scsi' index='%s' model='virtio-scsi'/>",
+        check->fix, "<controller type='scsi' index='%s' model='virtio-scsi'/>",
         index);
 }
 
@@ -125,14 +122,13 @@ static void check_bus_conflicts(struct kmr_check *check, const xmlNode *disk,
                                 const char *label, const char *bus)
 {
     json_auto_t *removals = json_array();
-    json_t *edits;
 
     remove_conflicts(removals, disk, bus, false);
     if (json_array_size(removals) > 0) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, disk, label,
             "libvirt rejects some settings of this disk on bus='%s'", bus);
-        json_array_extend(edits, removals);
+        json_array_extend(check->fix, removals);
     }
 }
 
@@ -148,24 +144,22 @@ static void check_bus(struct kmr_check *check, const xmlNode *disk,
     struct kmr_device_rejection rejection;
     const char *bus = bus_of(disk);
     const char *type = kmr_device_map_disk(bus, cdrom ? device : "");
-    json_t *edits;
 
     if (!kmr_check_type_supported(check, type, &rejection)) {
-        edits = kmr_check_error(check, disk, label,
-                                "bus='%s' (QEMU device %s) is %s", bus, type,
-                                rejection.reason);
+        kmr_check_error(check, disk, label, "bus='%s' (QEMU device %s) is %s",
+                        bus, type, rejection.reason);
         if (strcmp(device, "floppy") == 0) {
-            kmr_edit_remove(edits);
+            kmr_edit_remove(check->fix);
         } else {
-            move_to_bus(check, edits, disk, cdrom ? ata_bus : "virtio");
+            move_to_bus(check, check->fix, disk, cdrom ? ata_bus : "virtio");
         }
     } else if ((cdrom && strcmp(bus, "virtio") == 0) ||
                (q35 && strcmp(bus, "ide") == 0)) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, disk, label,
             "libvirt rejects bus='%s' for a %s on this machine type", bus,
             cdrom ? "CD-ROM" : "disk");
-        move_to_bus(check, edits, disk, ata_bus);
+        move_to_bus(check, check->fix, disk, ata_bus);
     } else {
         check_bus_conflicts(check, disk, label, bus);
         if (strcmp(bus, "scsi") == 0) {
@@ -179,17 +173,16 @@ static void check_bus(struct kmr_check *check, const xmlNode *disk,
 static void check_format(struct kmr_check *check, const xmlNode *driver,
                          const char *label)
 {
-    json_t *edits;
     const char *format = kmr_check_attr(driver, "type", "raw");
 
     if (strcmp(format, "raw") != 0 && strcmp(format, "qcow2") != 0) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, driver, label,
             "the image format %s is not supported, only raw and qcow2 are",
             format);
-        kmr_edit_manual(edits,
+        kmr_edit_manual(check->fix,
                         "convert the image with `qemu-img convert -O raw`");
-        kmr_edit_set_attribute(edits, "type", "raw");
+        kmr_edit_set_attribute(check->fix, "type", "raw");
     }
 }
 
@@ -205,7 +198,6 @@ static void check_children(struct kmr_check *check, const xmlNode *disk,
 
     KMR_XML_EACH(n, disk, "*") {
         const char *problem = "is not tested with Kemari";
-        json_t *edits;
 
         if (kmr_check_is_one_of(n, supported)) {
             continue;
@@ -219,9 +211,9 @@ static void check_children(struct kmr_check *check, const xmlNode *disk,
         } else if (kmr_xml_is(n, "transient")) {
             problem = "redirects writes to an overlay on this host";
         }
-        edits = kmr_check_error(check, n, label, "<%s> %s",
-                                (const char *)n->name, problem);
-        kmr_edit_remove(edits);
+        kmr_check_error(check, n, label, "<%s> %s", (const char *)n->name,
+                        problem);
+        kmr_edit_remove(check->fix);
     }
 }
 
@@ -229,15 +221,14 @@ static void reject_lun(struct kmr_check *check, const xmlNode *disk,
                        const char *label)
 {
     static const char *const lun_attrs[] = { "rawio", "sgio" };
-    json_t *edits;
 
-    edits = kmr_check_error(check, disk, label,
-                            "device='lun' passes SCSI commands through, which "
-                            "cannot be replayed after a takeover");
-    kmr_edit_set_attribute(edits, "device", "disk");
+    kmr_check_error(check, disk, label,
+                    "device='lun' passes SCSI commands through, which "
+                    "cannot be replayed after a takeover");
+    kmr_edit_set_attribute(check->fix, "device", "disk");
     for (size_t i = 0; i < G_N_ELEMENTS(lun_attrs); i++) {
         if (xmlHasProp(disk, BAD_CAST lun_attrs[i])) {
-            kmr_edit_remove_attribute(edits, lun_attrs[i]);
+            kmr_edit_remove_attribute(check->fix, lun_attrs[i]);
         }
     }
 }
@@ -245,13 +236,11 @@ static void reject_lun(struct kmr_check *check, const xmlNode *disk,
 static void check_floppy(struct kmr_check *check, const xmlNode *disk,
                          const char *label)
 {
-    json_t *edits;
-
     if (kmr_xml_find(disk, "source/@*[name()!='startupPolicy'][.!='']") &&
         !kmr_xml_child(disk, "readonly")) {
-        edits = kmr_check_error(check, disk, label,
-                                "writes to a floppy disk cannot be buffered");
-        kmr_edit_set_child(edits, "<readonly/>");
+        kmr_check_error(check, disk, label,
+                        "writes to a floppy disk cannot be buffered");
+        kmr_edit_set_child(check->fix, "<readonly/>");
     }
 }
 
@@ -259,12 +248,11 @@ static void check_read_only(struct kmr_check *check, const xmlNode *disk,
                             const char *label)
 {
     const char *bus = bus_of(disk);
-    json_t *edits;
 
     if (strcmp(kmr_device_map_disk(bus, ""), "ide-hd") == 0) {
-        edits = kmr_check_error(check, disk, label,
-                                "QEMU has no read-only disks on bus='%s'", bus);
-        move_to_bus(check, edits, disk, "virtio");
+        kmr_check_error(check, disk, label,
+                        "QEMU has no read-only disks on bus='%s'", bus);
+        move_to_bus(check, check->fix, disk, "virtio");
     }
 }
 

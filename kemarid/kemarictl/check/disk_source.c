@@ -9,7 +9,7 @@
  * A takeover is the failover to the standby QEMU on another node. The `edits`
  * that follow each error tell the user of `kemarictl check` how to fix it.
  */
-#include "kemarictl/check/disk_source.h"
+#include "kemarictl/check/parts.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -61,39 +61,36 @@ static void check_sharing(struct kmr_check *check, const struct layer *layer,
                           const char *path, enum kmr_shared shared,
                           const char *storage)
 {
-    json_t *edits;
-
     if (!layer->writable) {
         if (shared == KMR_SHARED_NO) {
-            edits =
-                kmr_check_warning(check, layer->source, layer->label,
-                                  "%s is on local storage (%s)", path, storage);
-            kmr_edit_manual(edits,
+            kmr_check_warning(check, layer->source, layer->label,
+                              "%s is on local storage (%s)", path, storage);
+            kmr_edit_manual(check->fix,
                             "make sure that every node has an identical copy");
         }
     } else if (check->replicated_disks) {
         if (shared == KMR_SHARED_YES) {
-            edits = kmr_check_warning(check, layer->source, layer->label,
-                                      "%s may be shared with other nodes (%s)",
-                                      path, storage);
+            kmr_check_warning(check, layer->source, layer->label,
+                              "%s may be shared with other nodes (%s)", path,
+                              storage);
             kmr_edit_manual(
-                edits,
+                check->fix,
                 "with disks=replicated, give each node a separate image");
         }
     } else if (shared == KMR_SHARED_NO) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, layer->source, layer->label,
             "%s is on local storage (%s), which the standby cannot access",
             path, storage);
-        kmr_edit_manual(edits, "move it to shared storage (NFS, a LUN, DRBD, "
-                               "NBD), or use --disks=replicated");
+        kmr_edit_manual(check->fix,
+                        "move it to shared storage (NFS, a LUN, DRBD, "
+                        "NBD), or use --disks=replicated");
     } else if (shared != KMR_SHARED_YES) {
-        edits = kmr_check_warning(
-            check, layer->source, layer->label,
-            "cannot determine whether the nodes share %s (%s)", path,
-            storage[0] ? storage : "unknown storage type");
+        kmr_check_warning(check, layer->source, layer->label,
+                          "cannot determine whether the nodes share %s (%s)",
+                          path, storage[0] ? storage : "unknown storage type");
         kmr_edit_manual(
-            edits,
+            check->fix,
             "the VM gets a standby only on a node that has this very file");
     }
 }
@@ -107,14 +104,14 @@ static void check_nfs_owner(struct kmr_check *check, const struct layer *layer,
                      "(seclabel | /*/seclabel)[@model='dac'][@relabel='no']")) {
         return;
     }
-    kmr_edit_manual(
-        kmr_check_error(check, layer->source, layer->label,
-                        "when one QEMU exits, libvirt gives %s to root, and "
-                        "the other loses its access",
-                        path),
-        "set dynamic_ownership = 0 in " KMR_IMAGE_QEMU_CONF
-        " on each host, restart "
-        "libvirtd, and make QEMU's user the owner of all images");
+    kmr_check_error(check, layer->source, layer->label,
+                    "when one QEMU exits, libvirt gives %s to root, and "
+                    "the other loses its access",
+                    path);
+    kmr_edit_manual(check->fix,
+                    "set dynamic_ownership = 0 in " KMR_IMAGE_QEMU_CONF
+                    " on each host, restart "
+                    "libvirtd, and make QEMU's user the owner of all images");
 }
 
 static void check_file(struct kmr_check *check, const struct layer *layer,
@@ -129,21 +126,21 @@ static void check_file(struct kmr_check *check, const struct layer *layer,
         return;
     }
     if (fs.unsafe_option) {
-        kmr_edit_manual(
-            kmr_check_error(check, layer->source, layer->label,
-                            "%s is on an NFS mount with the option %s", path,
-                            fs.unsafe_option),
-            "mount it with the options hard and lock on each host");
+        kmr_check_error(check, layer->source, layer->label,
+                        "%s is on an NFS mount with the option %s", path,
+                        fs.unsafe_option);
+        kmr_edit_manual(check->fix,
+                        "mount it with the options hard and lock on each host");
     }
     if (g_str_has_prefix(fs.type, "nfs")) {
         check_nfs_owner(check, layer, path);
     } else if (fs.shared == KMR_SHARED_YES) {
-        kmr_edit_manual(
-            kmr_check_warning(check, layer->source, layer->label,
-                              "a takeover waits until %s has released the dead "
-                              "host's lock on %s",
-                              fs.type, path),
-            "test a power cut, or use --disks=replicated");
+        kmr_check_warning(check, layer->source, layer->label,
+                          "a takeover waits until %s has released the dead "
+                          "host's lock on %s",
+                          fs.type, path);
+        kmr_edit_manual(check->fix,
+                        "test a power cut, or use --disks=replicated");
     }
 }
 
@@ -161,11 +158,12 @@ static void check_discard(struct kmr_check *check, const struct layer *layer,
                       "/sys/dev/block/%u:%u/queue/write_zeroes_max_bytes",
                       major(device.st_rdev), minor(device.st_rdev)) &&
         strcmp(limit, "0") == 0) {
+        kmr_check_warning(check, layer->driver, layer->label,
+                          "the guest's discards are ignored, because %s "
+                          "cannot zero blocks without writing them",
+                          path);
         kmr_edit_manual(
-            kmr_check_warning(check, layer->driver, layer->label,
-                              "the guest's discards are ignored, because %s "
-                              "cannot zero blocks without writing them",
-                              path),
+            check->fix,
             "if it is a thin volume, leave room for its full size in the pool");
     }
 }
@@ -180,12 +178,11 @@ static void check_block_device(struct kmr_check *check,
         device.shared == KMR_SHARED_NO) {
         check_sharing(check, layer, path, device.shared, device.what);
     } else if (!kmr_shareddisk_is_identifiable(&device)) {
-        kmr_edit_manual(
-            kmr_check_error(check, layer->source, layer->label,
-                            "%s has no WWID or serial number, so nothing "
-                            "proves that the nodes share it",
-                            path),
-            "%s", kmr_shareddisk_id_advice(&device));
+        kmr_check_error(check, layer->source, layer->label,
+                        "%s has no WWID or serial number, so nothing "
+                        "proves that the nodes share it",
+                        path);
+        kmr_edit_manual(check->fix, "%s", kmr_shareddisk_id_advice(&device));
     }
     if (layer->writable && check->replicated_disks) {
         check_discard(check, layer, path);
@@ -195,29 +192,25 @@ static void check_block_device(struct kmr_check *check,
 void kmr_check_disk_source_encrypted(struct kmr_check *check,
                                      const xmlNode *node, const char *label)
 {
-    json_t *edits;
-
-    edits = kmr_check_error(check, node, label,
-                            "encrypted images are not supported (encryption in "
-                            "the guest or below the image is)");
-    kmr_edit_manual(edits, "decrypt the image with `qemu-img convert`");
+    kmr_check_error(check, node, label,
+                    "encrypted images are not supported (encryption in "
+                    "the guest or below the image is)");
+    kmr_edit_manual(check->fix, "decrypt the image with `qemu-img convert`");
     if (kmr_xml_is(node, "encryption")) {
-        kmr_edit_remove(edits);
+        kmr_edit_remove(check->fix);
     }
 }
 
 static void reject_data_file(struct kmr_check *check, const xmlNode *node,
                              const char *label)
 {
-    json_t *edits;
-
-    edits = kmr_check_error(
+    kmr_check_error(
         check, node, label,
         "a qcow2 image with an external data file is not supported");
-    kmr_edit_manual(edits,
+    kmr_edit_manual(check->fix,
                     "convert it to a single file with `qemu-img convert`");
     if (kmr_xml_is(node, "dataStore")) {
-        kmr_edit_remove(edits);
+        kmr_edit_remove(check->fix);
     }
 }
 
@@ -225,8 +218,6 @@ static void check_qcow2_features(struct kmr_check *check,
                                  const struct layer *layer, const char *path,
                                  const struct kmr_qcow2 *header)
 {
-    json_t *edits;
-
     if (header->data_file) {
         reject_data_file(check, layer->driver, layer->label);
     }
@@ -236,18 +227,19 @@ static void check_qcow2_features(struct kmr_check *check,
         kmr_check_disk_source_encrypted(check, layer->driver, layer->label);
     }
     if (header->lazy_refcounts && !check->replicated_disks) {
-        edits = kmr_check_error(check, layer->driver, layer->label,
-                                "with lazy refcounts, a takeover would have to "
-                                "check the whole image");
-        kmr_edit_manual(edits, "run `qemu-img amend -o lazy_refcounts=off %s`",
-                        path);
+        kmr_check_error(check, layer->driver, layer->label,
+                        "with lazy refcounts, a takeover would have to "
+                        "check the whole image");
+        kmr_edit_manual(check->fix,
+                        "run `qemu-img amend -o lazy_refcounts=off %s`", path);
     }
     if (header->bitmaps) {
-        edits = kmr_check_error(check, layer->driver, layer->label,
-                                "the image has persistent dirty bitmaps, which "
-                                "the old primary could write after a takeover");
-        kmr_edit_manual(edits, "list them with `qemu-img info %s`", path);
-        kmr_edit_manual(edits, "delete them with `qemu-img bitmap --remove`");
+        kmr_check_error(check, layer->driver, layer->label,
+                        "the image has persistent dirty bitmaps, which "
+                        "the old primary could write after a takeover");
+        kmr_edit_manual(check->fix, "list them with `qemu-img info %s`", path);
+        kmr_edit_manual(check->fix,
+                        "delete them with `qemu-img bitmap --remove`");
     }
 }
 
@@ -258,17 +250,17 @@ static void check_header(struct kmr_check *check, const struct layer *layer,
     bool declared_qcow2 = kmr_xml_prop_is(layer->driver, "type", "qcow2");
     struct kmr_qcow2 header = { 0 };
     int err = kmr_image_qcow2_header(path, &header);
-    json_t *edits;
 
     if (err == -EBADMSG && declared_qcow2) {
-        edits = kmr_check_error(check, layer->driver, layer->label,
-                                "%s is not a qcow2 image", path);
-        kmr_edit_set_attribute(edits, "type", "raw");
+        kmr_check_error(check, layer->driver, layer->label,
+                        "%s is not a qcow2 image", path);
+        kmr_edit_set_attribute(check->fix, "type", "raw");
     } else if (err == 0 && !declared_qcow2) {
-        edits = kmr_check_warning(
-            check, layer->driver ? layer->driver : layer->node, layer->label,
-            "%s is a qcow2 image, but is not declared as one", path);
-        kmr_edit_manual(edits, "set type='qcow2' in <driver>");
+        kmr_check_warning(check, layer->driver ? layer->driver : layer->node,
+                          layer->label,
+                          "%s is a qcow2 image, but is not declared as one",
+                          path);
+        kmr_edit_manual(check->fix, "set type='qcow2' in <driver>");
     } else if (err == 0) {
         check_qcow2_features(check, layer, path, &header);
     }
@@ -282,7 +274,6 @@ static void check_path(struct kmr_check *check, const struct layer *layer)
 {
     bool is_file = !kmr_xml_prop_is(layer->node, "type", "block");
     struct statx status;
-    json_t *edits;
     const char *path =
         kmr_check_attr(layer->source, is_file ? "file" : "dev", "");
 
@@ -290,24 +281,23 @@ static void check_path(struct kmr_check *check, const struct layer *layer)
         return; /* The drive is empty. */
     }
     if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_TYPE, &status) < 0) {
-        edits =
-            kmr_check_warning(check, layer->source, layer->label,
-                              "cannot access %s: %s", path, strerror(errno));
-        kmr_edit_manual(edits, "provide the image on every node");
+        kmr_check_warning(check, layer->source, layer->label,
+                          "cannot access %s: %s", path, strerror(errno));
+        kmr_edit_manual(check->fix, "provide the image on every node");
     } else if (S_ISBLK(status.stx_mode) && is_file) {
-        edits = kmr_check_error(check, layer->node, layer->label,
-                                "%s is a block device, but the XML declares "
-                                "type='file'",
-                                path);
-        kmr_edit_set_attribute(edits, "type", "block");
-        kmr_edit_set_child(edits, "<source dev='%s'/>", path);
+        kmr_check_error(check, layer->node, layer->label,
+                        "%s is a block device, but the XML declares "
+                        "type='file'",
+                        path);
+        kmr_edit_set_attribute(check->fix, "type", "block");
+        kmr_edit_set_child(check->fix, "<source dev='%s'/>", path);
     } else if (S_ISREG(status.stx_mode) && !is_file) {
-        edits = kmr_check_error(check, layer->node, layer->label,
-                                "%s is a regular file, but the XML declares "
-                                "type='block'",
-                                path);
-        kmr_edit_set_attribute(edits, "type", "file");
-        kmr_edit_set_child(edits, "<source file='%s'/>", path);
+        kmr_check_error(check, layer->node, layer->label,
+                        "%s is a regular file, but the XML declares "
+                        "type='block'",
+                        path);
+        kmr_edit_set_attribute(check->fix, "type", "file");
+        kmr_edit_set_child(check->fix, "<source file='%s'/>", path);
     } else {
         if (is_file) {
             check_file(check, layer, path);
@@ -334,26 +324,26 @@ static void check_nbd(struct kmr_check *check, const xmlNode *source,
                       const char *label)
 {
     const xmlNode *host = kmr_xml_child(source, "host");
-    json_t *edits;
 
     if (kmr_xml_prop_is(source, "tls", "yes")) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, source, label,
             "with NBD over TLS, a write can be sent after QEMU has exited");
-        kmr_edit_remove_attribute(edits, "tls");
-        kmr_edit_manual(edits, "use a dedicated storage network");
+        kmr_edit_remove_attribute(check->fix, "tls");
+        kmr_edit_manual(check->fix, "use a dedicated storage network");
     }
     if (kmr_xml_child(source, "reconnect")) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, source, label,
             "an NBD client that reconnects can write after a takeover");
-        kmr_edit_remove_child(edits, "reconnect");
+        kmr_edit_remove_child(check->fix, "reconnect");
     }
     if (is_localhost(host)) {
-        edits = kmr_check_error(check, host ? host : source, label,
-                                "a local NBD address refers to a different "
-                                "server or tunnel on each node");
-        kmr_edit_manual(edits, "use a server address that all nodes can reach");
+        kmr_check_error(check, host ? host : source, label,
+                        "a local NBD address refers to a different "
+                        "server or tunnel on each node");
+        kmr_edit_manual(check->fix,
+                        "use a server address that all nodes can reach");
     }
 }
 
@@ -361,19 +351,20 @@ static void check_nbd(struct kmr_check *check, const xmlNode *source,
 static void check_rbd(struct kmr_check *check, const struct layer *layer)
 {
     const xmlNode *shareable = kmr_xml_child(layer->node, "shareable");
-    json_t *edits;
 
     if (layer->writable && shareable) {
-        edits = kmr_check_error(check, shareable, layer->label,
-                                "fencing allows only one writer of an RBD "
-                                "image");
-        kmr_edit_manual(edits, "remove <shareable/> if no other VM uses it");
+        kmr_check_error(check, shareable, layer->label,
+                        "fencing allows only one writer of an RBD "
+                        "image");
+        kmr_edit_manual(check->fix,
+                        "remove <shareable/> if no other VM uses it");
     }
     if (layer->writable && kmr_xml_prop_is(layer->driver, "type", "qcow2")) {
-        edits = kmr_check_error(check, layer->driver, layer->label,
-                                "QEMU reads qcow2 metadata before it has "
-                                "fenced the RBD image's last writer");
-        kmr_edit_manual(edits, "convert it with `qemu-img convert -O raw`");
+        kmr_check_error(check, layer->driver, layer->label,
+                        "QEMU reads qcow2 metadata before it has "
+                        "fenced the RBD image's last writer");
+        kmr_edit_manual(check->fix,
+                        "convert it with `qemu-img convert -O raw`");
     }
 }
 
@@ -400,38 +391,36 @@ static void use_host_iscsi(json_t *edits, const xmlNode *source,
 static void reject_protocol(struct kmr_check *check, const struct layer *layer,
                             const char *protocol)
 {
-    json_t *edits;
-
-    edits = kmr_check_error(check, layer->node, layer->label,
-                            "protocol='%s' is not supported", protocol);
     const char *name = kmr_check_attr(layer->source, "name", "");
+
+    kmr_check_error(check, layer->node, layer->label,
+                    "protocol='%s' is not supported", protocol);
     if (strcmp(protocol, "iscsi") == 0) {
-        use_host_iscsi(edits, layer->source, name);
+        use_host_iscsi(check->fix, layer->source, name);
     } else {
         const char *slash = strrchr(name, '/');
 
-        kmr_edit_manual(edits,
+        kmr_edit_manual(check->fix,
                         "put the image in a shared directory such as /mnt/vm");
-        kmr_edit_set_attribute(edits, "type", "file");
-        kmr_edit_set_child(edits, "<source file='/mnt/vm/%s'/>",
+        kmr_edit_set_attribute(check->fix, "type", "file");
+        kmr_edit_set_child(check->fix, "<source file='/mnt/vm/%s'/>",
                            slash ? slash + 1 : name);
     }
     if (kmr_xml_child(layer->node, "auth")) {
-        kmr_edit_remove_child(edits, "auth");
+        kmr_edit_remove_child(check->fix, "auth");
     }
 }
 
 static void check_network_disk(struct kmr_check *check,
                                const struct layer *layer)
 {
-    json_t *edits;
     const char *protocol = kmr_check_attr(layer->source, "protocol", "");
 
     if (check->replicated_disks && layer->writable) {
-        edits = kmr_check_error(check, layer->node, layer->label,
-                                "a network disk cannot be replicated");
+        kmr_check_error(check, layer->node, layer->label,
+                        "a network disk cannot be replicated");
         kmr_edit_manual(
-            edits,
+            check->fix,
             "copy it to a local file or block device with `qemu-img convert`");
     } else if (strcmp(protocol, "nbd") == 0) {
         check_nbd(check, layer->source, layer->label);
@@ -446,15 +435,12 @@ static void check_network_disk(struct kmr_check *check,
 
 static void reject_volume(struct kmr_check *check, const struct layer *layer)
 {
-    g_autofree char *path = NULL;
-    json_t *edits;
+    const char *path = NULL;
     const char *pool = kmr_check_attr(layer->source, "pool", "");
     const char *volume = kmr_check_attr(layer->source, "volume", "");
 
-    edits =
-        kmr_check_error(check, layer->node, layer->label,
-                        "the storage pool '%s' may differ between the nodes",
-                        pool);
+    kmr_check_error(check, layer->node, layer->label,
+                    "the storage pool '%s' may differ between the nodes", pool);
     /* Without a declared format, libvirt may take that of the volume. */
     if (kmr_xml_find(layer->driver, "@type")) {
         path = kmr_check_libvirt_volume_path(check, pool, volume);
@@ -462,12 +448,12 @@ static void reject_volume(struct kmr_check *check, const struct layer *layer)
     if (path) {
         bool block = g_str_has_prefix(path, "/dev/");
 
-        kmr_edit_set_attribute(edits, "type", block ? "block" : "file");
-        kmr_edit_set_child(edits, "<source %s='%s'/>", block ? "dev" : "file",
-                           path);
+        kmr_edit_set_attribute(check->fix, "type", block ? "block" : "file");
+        kmr_edit_set_child(check->fix, "<source %s='%s'/>",
+                           block ? "dev" : "file", path);
         return;
     }
-    kmr_edit_manual(edits,
+    kmr_edit_manual(check->fix,
                     "use type='file' or 'block' with the path that `virsh "
                     "vol-path --pool %s %s` prints",
                     pool, volume);
@@ -480,7 +466,6 @@ static void check_children(struct kmr_check *check, const xmlNode *source,
         "address",   "auth",     "host",   "index",    "privateData",
         "reconnect", "seclabel", "config", "snapshot", NULL,
     };
-    json_t *edits;
 
     KMR_XML_EACH(n, source, "*") {
         if (kmr_xml_is(n, "dataStore")) {
@@ -489,16 +474,17 @@ static void check_children(struct kmr_check *check, const xmlNode *source,
             kmr_check_disk_source_encrypted(check, n, label);
         } else if (kmr_xml_is(n, "slices")) {
             /* Without the element, the guest would write outside its slice. */
-            edits = kmr_check_error(check, n, label,
-                                    "<slices> is not tested with Kemari");
-            kmr_edit_manual(edits, "copy the slice to an image of its own");
+            kmr_check_error(check, n, label,
+                            "<slices> is not tested with Kemari");
+            kmr_edit_manual(check->fix,
+                            "copy the slice to an image of its own");
         } else if (!kmr_check_is_one_of(n, supported)) {
-            edits = kmr_check_error(
+            kmr_check_error(
                 check, n, label, "<%s> %s", (const char *)n->name,
                 kmr_xml_is(n, "reservations")
                     ? "binds the guest's SCSI reservations to this host"
                     : "is not tested with Kemari");
-            kmr_edit_remove(edits);
+            kmr_edit_remove(check->fix);
         }
     }
 }
@@ -509,15 +495,15 @@ static void check_backing_store(struct kmr_check *check, const xmlNode *node,
 {
     struct layer layer = layer_of(node, label, false);
     const char *protocol = kmr_check_attr(layer.source, "protocol", NULL);
-    json_t *edits;
     const char *format =
         kmr_check_attr(kmr_xml_child(node, "format"), "type", "raw");
 
     if (strcmp(format, "raw") != 0 && strcmp(format, "qcow2") != 0) {
-        edits = kmr_check_error(check, node, label,
-                                "a backing image in %s format is not supported",
-                                format);
-        kmr_edit_manual(edits, "convert it with `qemu-img convert -O qcow2`");
+        kmr_check_error(check, node, label,
+                        "a backing image in %s format is not supported",
+                        format);
+        kmr_edit_manual(check->fix,
+                        "convert it with `qemu-img convert -O qcow2`");
     }
     if (!protocol) {
         check_path(check, &layer);
@@ -530,7 +516,6 @@ void kmr_check_disk_source(struct kmr_check *check, const xmlNode *disk,
                            const char *label, bool writable)
 {
     struct layer layer = layer_of(disk, label, writable);
-    json_t *edits;
     const char *type = kmr_check_attr(disk, "type", "file");
 
     check_children(check, layer.source, label);
@@ -541,11 +526,11 @@ void kmr_check_disk_source(struct kmr_check *check, const xmlNode *disk,
     } else if (strcmp(type, "volume") == 0) {
         reject_volume(check, &layer);
     } else {
-        edits = kmr_check_error(check, disk, label,
-                                "type='%s' bypasses QEMU's block layer, or is "
-                                "not tested with Kemari",
-                                type);
-        kmr_edit_manual(edits, "use type='file', 'block' or 'network'");
+        kmr_check_error(check, disk, label,
+                        "type='%s' bypasses QEMU's block layer, or is "
+                        "not tested with Kemari",
+                        type);
+        kmr_edit_manual(check->fix, "use type='file', 'block' or 'network'");
     }
     for (const xmlNode *n = kmr_xml_child(disk, "backingStore"); n;
          n = kmr_xml_child(n, "backingStore")) {

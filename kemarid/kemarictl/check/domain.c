@@ -8,23 +8,10 @@
 #include <unistd.h>
 
 #include "hypervisor/domfile_guard.h"
-#include "kemarictl/check/device.h"
-#include "kemarictl/check/disk.h"
+#include "kemarictl/check/parts.h"
 #include "kemarictl/check/finding.h"
-#include "kemarictl/check/firmware.h"
-#include "kemarictl/check/host.h"
 #include "kemarictl/check/libvirt.h"
-#include "kemarictl/check/machine.h"
-#include "kemarictl/check/tpm.h"
 #include "storage/filepoll.h"
-
-struct file_check {
-    struct kmr_check check;
-
-    const char *emulator;         /* path of QEMU, or NULL */
-    const xmlNode *emulator_node; /* NULL if the path is from kemari.conf */
-    bool probed;                  /* whether QEMU reported its capabilities */
-};
 
 /* ---- The XML ---- */
 
@@ -51,12 +38,10 @@ static void check_qemu_namespace(struct kmr_check *check)
         "*[namespace-uri()='" KMR_DOMXML_QEMU_NS
         "'][local-name()='commandline' or local-name()='override' or local-name()='capabilities']") {
         KMR_XML_EACH(arg, n, "*[@value='-incoming']") {
-            json_t *edits =
-                kmr_check_error(check, arg, "qemu:commandline",
-                                "-incoming is reserved for kemarid");
-
-            kmr_edit_remove(edits);
-            kmr_edit_manual(edits, "remove the argument after it");
+            kmr_check_error(check, arg, "qemu:commandline",
+                            "-incoming is reserved for kemarid");
+            kmr_edit_remove(check->fix);
+            kmr_edit_manual(check->fix, "remove the argument after it");
         }
         kmr_check_warning(check, n, "qemu:commandline",
                           "<qemu:%s> is passed to QEMU unchecked; devices that "
@@ -91,60 +76,43 @@ static void advise_installation(json_t *edits)
                     "set 'emulator' in kemari.conf to the path that it prints");
 }
 
-static void check_emulator(struct file_check *file, enum kmr_emulator_kind kind,
-                           const char *detail)
+/* `node` is NULL if the `path` is from kemari.conf. */
+static void check_emulator(struct kmr_check *check, const xmlNode *node,
+                           const char *path,
+                           const struct kmr_emulator *emulator)
 {
-    json_t *edits;
-
-    if (kind == KMR_EMULATOR_PATCHED) {
+    if (emulator->kind == KMR_EMULATOR_PATCHED) {
         return;
     }
-    if (kind == KMR_EMULATOR_UNPATCHED) {
-        edits = kmr_check_error(&file->check, file->emulator_node, "emulator",
-                                "%s is unpatched (%s without query-kemari)",
-                                file->emulator, detail);
+    if (emulator->kind == KMR_EMULATOR_UNPATCHED) {
+        kmr_check_error(check, node, "emulator",
+                        "%s is unpatched (%s without query-kemari)", path,
+                        emulator->detail);
     } else {
-        edits = kmr_check_error(&file->check, file->emulator_node, "emulator",
-                                "cannot use %s: %s", file->emulator, detail);
+        kmr_check_error(check, node, "emulator", "cannot use %s: %s", path,
+                        emulator->detail);
     }
-    advise_installation(edits);
+    advise_installation(check->fix);
     /* The validation by libvirt does not count this as an error in the XML. */
-    file->check.emulator_errors++;
+    check->emulator_errors++;
 }
 
-/* The XML is checked here, because `caps` is valid only in this callback. */
-static void on_probed(enum kmr_emulator_kind kind, const char *detail,
-                      const struct kmr_emulator *caps, void *user)
+static void report_unprobed(struct kmr_check *check, const xmlNode *node,
+                            const char *path)
 {
-    struct file_check *file = user;
-
-    file->check.emulator = caps;
-    check_xml(&file->check);
-    file->check.emulator = NULL;
-    kmr_check_host(&file->check);
-    check_emulator(file, kind, detail);
-    file->probed = caps != NULL;
-}
-
-static void check_without_emulator(struct file_check *file)
-{
-    json_t *edits;
-
-    check_xml(&file->check);
-    kmr_check_host(&file->check);
-    if (!file->emulator || access(file->emulator, F_OK) != 0) {
-        edits = kmr_check_error(&file->check, NULL, "emulator",
-                                "Kemari's emulator is not installed");
-        advise_installation(edits);
-    } else {
-        edits = kmr_check_error(&file->check, file->emulator_node, "emulator",
-                                "%s was not probed, because it is not "
-                                "installed in a trusted directory",
-                                file->emulator);
-        kmr_edit_manual(
-            edits,
-            "if you trust it, set 'emulator' in kemari.conf to this path");
+    if (!path || access(path, F_OK) != 0) {
+        kmr_check_error(check, NULL, "emulator",
+                        "Kemari's emulator is not installed");
+        advise_installation(check->fix);
+        return;
     }
+    kmr_check_error(check, node, "emulator",
+                    "%s was not probed, because it is not "
+                    "installed in a trusted directory",
+                    path);
+    kmr_edit_manual(
+        check->fix,
+        "if you trust it, set 'emulator' in kemari.conf to this path");
 }
 
 /* Reports the first image whose file system would block the other checks. */
@@ -159,10 +127,9 @@ static bool images_answer(struct kmr_check *check)
         kmr_ctl_keep(poll, (GDestroyNotify)kmr_filepoll_free);
         kmr_filepoll_next(poll);
         if (!kmr_filepoll_wait(poll, KMR_FILEPOLL_TIMEOUT_MS)) {
-            kmr_edit_manual(
-                kmr_check_error(check, source, "storage",
-                                "the file system of %s does not answer", path),
-                "check the storage and its path");
+            kmr_check_error(check, source, "storage",
+                            "the file system of %s does not answer", path);
+            kmr_edit_manual(check->fix, "check the storage and its path");
             return false;
         }
     }
@@ -201,30 +168,35 @@ GPtrArray *kmr_check_domain_xml(const struct kmr_ctl_domain *domain)
 static GPtrArray *check_all(const struct kmr_ctl_domain *domain,
                             const struct kmr_check_options *options)
 {
-    struct file_check file = { .check = check_new(domain),
-                               .emulator = options->emulator };
-    bool trusted = true;
+    struct kmr_check check = check_new(domain);
+    const char *path = options->emulator ? options->emulator : domain->emulator;
+    const xmlNode *node = options->emulator
+                              ? NULL
+                              : kmr_xml_find(domain->root, "devices/emulator");
+    bool trusted = options->emulator || (path && kmr_emulator_is_trusted(path));
 
+    if (!images_answer(&check)) {
+        return check.findings;
+    }
+    const struct kmr_emulator *emulator =
+        trusted ? kmr_emulator_probe(path) : NULL;
 
-    if (!images_answer(&file.check)) {
-        return file.check.findings;
-    }
-    file.check.replicated_disks = options->replicated_disks;
-    file.check.libvirt_uri = geteuid() == 0 ? options->libvirt_uri : NULL;
-    if (!file.emulator) {
-        file.emulator = domain->emulator;
-        file.emulator_node = kmr_xml_find(domain->root, "devices/emulator");
-        trusted = file.emulator && kmr_emulator_is_trusted(file.emulator);
-    }
-    if (trusted) {
-        kmr_emulator_probe(file.emulator, on_probed, &file);
+    check.emulator = emulator && emulator->has_caps ? emulator : NULL;
+    check.replicated_disks = options->replicated_disks;
+    check.libvirt_uri = geteuid() == 0 ? options->libvirt_uri : NULL;
+    check_xml(&check);
+    kmr_check_host(&check);
+    if (emulator) {
+        check_emulator(&check, node, path, emulator);
     } else {
-        check_without_emulator(&file);
+        report_unprobed(&check, node, path);
     }
-    if (file.check.libvirt_uri && file.probed) {
-        kmr_check_libvirt(&file.check, file.emulator);
+    if (check.libvirt_uri && check.emulator) {
+        /* What libvirt adds is judged only by Kemari's table of devices. */
+        check.emulator = NULL;
+        kmr_check_libvirt(&check, path);
     }
-    return file.check.findings;
+    return check.findings;
 }
 
 GPtrArray *kmr_check_domain_file(const char *path,

@@ -6,6 +6,8 @@
 #include <string.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/scratch.h"
 
 enum op {
     OP_SET_ATTRIBUTE,
@@ -31,19 +33,11 @@ static const char *const op_names[] = {
     [OP_MANUAL] = "manual",
 };
 
-/* Returns a member of `edit`, or "" if it is absent. */
-static const char *operand(const json_t *edit, const char *key)
-{
-    const char *value = json_string_value(json_object_get(edit, key));
-
-    return value ? value : "";
-}
-
 /* An unknown operation counts as manual, and so is never applied. */
 static enum op op_of(const json_t *edit)
 {
     for (size_t i = 0; i < G_N_ELEMENTS(op_names); i++) {
-        if (strcmp(operand(edit, "op"), op_names[i]) == 0) {
+        if (strcmp(kmr_ctl_json_str(edit, "op"), op_names[i]) == 0) {
             return (enum op)i;
         }
     }
@@ -166,14 +160,15 @@ bool kmr_edit_is_automatic(const json_t *edits)
 
 static void describe_one(const json_t *edit, const char *target, GString *text)
 {
-    const char *attribute = operand(edit, "attribute");
-    const char *tag = operand(edit, "tag"), *type = operand(edit, "type");
-    const char *xml = operand(edit, "xml");
+    const char *attribute = kmr_ctl_json_str(edit, "attribute");
+    const char *tag = kmr_ctl_json_str(edit, "tag"),
+               *type = kmr_ctl_json_str(edit, "type");
+    const char *xml = kmr_ctl_json_str(edit, "xml");
 
     switch (op_of(edit)) {
     case OP_SET_ATTRIBUTE:
         g_string_append_printf(text, "set %s='%s' in <%s>", attribute,
-                               operand(edit, "value"), target);
+                               kmr_ctl_json_str(edit, "value"), target);
         break;
     case OP_REMOVE_ATTRIBUTE:
         g_string_append_printf(text, "remove the %s attribute from <%s>",
@@ -203,7 +198,7 @@ static void describe_one(const json_t *edit, const char *target, GString *text)
         g_string_append_printf(text, "add %s to <devices>", xml);
         break;
     case OP_MANUAL:
-        g_string_append(text, operand(edit, "text"));
+        g_string_append(text, kmr_ctl_json_str(edit, "text"));
         break;
     }
 }
@@ -225,28 +220,13 @@ void kmr_edit_describe(const json_t *edits, const char *target_tag,
 
 /* ---- Applying a list ---- */
 
-/* Returns the node after the subtree of `node`, or NULL at the end. */
-static xmlNode *skip_subtree(const xmlNode *root, const xmlNode *node)
-{
-    while (node != root && !node->next) {
-        node = node->parent;
-    }
-    return node == root ? NULL : node->next;
-}
-
-/* Returns the next node below `root` in document order, or NULL. */
-static xmlNode *next_node(const xmlNode *root, const xmlNode *node)
-{
-    return node->type == XML_ELEMENT_NODE && node->children
-               ? node->children
-               : skip_subtree(root, node);
-}
-
 static xmlNode *find_target(xmlNode *root, int line)
 {
-    for (xmlNode *n = root; n && line > 0; n = next_node(root, n)) {
-        if (n->type == XML_ELEMENT_NODE && kmr_xml_line(n) == line) {
-            return n;
+    KMR_CTL_SCRATCH_SCOPE;
+
+    KMR_XML_EACH(element, line > 0 ? root : NULL, "descendant-or-self::*") {
+        if (kmr_xml_line(element) == line) {
+            return element;
         }
     }
     return NULL;
@@ -255,64 +235,42 @@ static xmlNode *find_target(xmlNode *root, int line)
 /* Returns the "xml" operand as an unlinked element of `doc`, or NULL. */
 static xmlNode *new_element(xmlDoc *doc, const json_t *edit)
 {
-    const char *xml = operand(edit, "xml");
+    const char *xml = kmr_ctl_json_str(edit, "xml");
     xmlDoc *fragment = kmr_xml_parse(xml, strlen(xml));
     xmlNode *element = xmlDocCopyNode(xmlDocGetRootElement(fragment), doc, 1);
 
     xmlFreeDoc(fragment);
     /* A new element must not be taken for the target of another finding. */
-    for (xmlNode *n = element; n; n = next_node(element, n)) {
+    KMR_XML_EACH(n, element, "descendant-or-self::node()") {
         n->line = 0;
     }
     return element;
-}
-
-static void remove_all(xmlNode *root, const char *tag, const char *type)
-{
-    xmlNode *next;
-
-    for (xmlNode *n = next_node(root, root); n; n = next) {
-        if (kmr_xml_is(n, tag) &&
-            (!*type || kmr_xml_prop_is(n, "type", type))) {
-            next = skip_subtree(root, n);
-            kmr_xml_drop(n);
-        } else {
-            next = next_node(root, n);
-        }
-    }
-}
-
-static void remove_children(xmlNode *parent, const char *tag)
-{
-    xmlNode *child;
-
-    while ((child = kmr_xml_child(parent, tag))) {
-        kmr_xml_drop(child);
-    }
 }
 
 /* Returns the target for the next edit, or NULL if it may be deleted. */
 static xmlNode *apply_one(const json_t *edit, xmlDoc *doc, xmlNode *target)
 {
     xmlNode *root = xmlDocGetRootElement(doc), *element;
+    const char *tag = kmr_ctl_json_str(edit, "tag");
+    const char *type = kmr_ctl_json_str(edit, "type");
 
     switch (op_of(edit)) {
     case OP_SET_ATTRIBUTE:
-        xmlSetProp(target, BAD_CAST operand(edit, "attribute"),
-                   BAD_CAST operand(edit, "value"));
+        xmlSetProp(target, BAD_CAST kmr_ctl_json_str(edit, "attribute"),
+                   BAD_CAST kmr_ctl_json_str(edit, "value"));
         break;
     case OP_REMOVE_ATTRIBUTE:
-        xmlUnsetProp(target, BAD_CAST operand(edit, "attribute"));
+        xmlUnsetProp(target, BAD_CAST kmr_ctl_json_str(edit, "attribute"));
         break;
     case OP_SET_CHILD:
         element = new_element(doc, edit);
         if (element) {
-            remove_children(target, (const char *)element->name);
+            kmr_xml_drop_all(target, (const char *)element->name);
             xmlAddChild(target, element);
         }
         break;
     case OP_REMOVE_CHILD:
-        remove_children(target, operand(edit, "tag"));
+        kmr_xml_drop_all(target, tag);
         break;
     case OP_REPLACE:
         element = new_element(doc, edit);
@@ -325,7 +283,9 @@ static xmlNode *apply_one(const json_t *edit, xmlDoc *doc, xmlNode *target)
         kmr_xml_drop(target);
         return NULL;
     case OP_REMOVE_ALL:
-        remove_all(root, operand(edit, "tag"), operand(edit, "type"));
+        kmr_xml_drop_all(root,
+                         *type ? kmr_ctl_text(".//%s[@type='%s']", tag, type)
+                               : kmr_ctl_text(".//%s", tag));
         return NULL;
     case OP_ADD_DEVICE:
         element = new_element(doc, edit);
@@ -361,13 +321,9 @@ bool kmr_edit_apply(const json_t *edits, xmlDoc *doc, int line)
 
 char *kmr_edit_serialize(xmlDoc *doc)
 {
-    xmlNode *root = xmlDocGetRootElement(doc), *next;
-
-    for (xmlNode *n = next_node(root, root); n; n = next) {
-        next = next_node(root, n);
-        if (xmlIsBlankNode(n)) {
-            kmr_xml_drop(n);
-        }
+    KMR_XML_EACH(blank, xmlDocGetRootElement(doc),
+                 ".//text()[not(normalize-space())]") {
+        kmr_xml_drop(blank);
     }
     return kmr_xml_dump(doc, NULL);
 }

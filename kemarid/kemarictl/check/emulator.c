@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <limits.h>
 #include <pwd.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -13,11 +12,12 @@
 #include <jansson.h>
 
 #include "common/child.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/scratch.h"
 
 #define OUTPUT_MAX (768u << 10)
-#define TEXT_MAX 768
+#define TIMEOUT_MS 30000u
 #define ERROR_LINE_MAX 400
-#define OPTION_MAX 32
 #define EXIT_CANNOT_EXECUTE 126 /* exit status of setpriv if exec fails */
 
 /* Packages and qemu-patches/build install QEMU below these directories. */
@@ -30,15 +30,8 @@ static const char *const trusted_dirs[] = { "/usr/", "/opt/",
  */
 static const char *const users[] = { "libvirt-qemu", "qemu", "nobody" };
 
-struct kmr_emulator {
-    json_t *machines, *devices; /* QEMU's descriptions, by name */
-    bool has_shadows;
-};
-
 struct probe {
-    enum kmr_emulator_kind kind;
-    char text[TEXT_MAX]; /* QEMU's version, or the error */
-    struct kmr_emulator caps;
+    struct kmr_emulator *emulator;
     const char *run_as; /* user name, or NULL for the calling user */
 };
 
@@ -59,11 +52,6 @@ bool kmr_emulator_has_device(const struct kmr_emulator *caps, const char *type)
     return json_object_get(caps->devices, type) != NULL;
 }
 
-bool kmr_emulator_has_shadows(const struct kmr_emulator *caps)
-{
-    return caps->has_shadows;
-}
-
 bool kmr_emulator_is_trusted(const char *path)
 {
     char real[PATH_MAX];
@@ -71,9 +59,8 @@ bool kmr_emulator_is_trusted(const char *path)
     if (!realpath(path, real)) {
         return false;
     }
-    for (size_t i = 0; i < sizeof(trusted_dirs) / sizeof(trusted_dirs[0]);
-         i++) {
-        if (strncmp(real, trusted_dirs[i], strlen(trusted_dirs[i])) == 0) {
+    for (size_t i = 0; i < G_N_ELEMENTS(trusted_dirs); i++) {
+        if (g_str_has_prefix(real, trusted_dirs[i])) {
             return true;
         }
     }
@@ -95,100 +82,80 @@ static void collect_names(json_t *names, const json_t *list, const char *key)
     }
 }
 
-/*
- * Parses QEMU's output, one QMP message per line, into `caps`. `ret_text`
- * receives the version or the error.
- */
-static enum kmr_emulator_kind parse_responses(const char *out,
-                                              struct kmr_emulator *caps,
-                                              char *ret_text, size_t size)
+/* Parses QEMU's output, which has one QMP message per line. */
+static void parse_responses(const char *out, struct kmr_emulator *emulator)
 {
-    json_t *commands = json_object();
-    enum kmr_emulator_kind kind;
-    char version[128] = "";
+    json_auto_t *commands = json_object();
+    const char *version = NULL;
 
-    for (const char *line = out; *line;) {
-        size_t len = strcspn(line, "\n");
-        json_t *root = json_loadb(line, len, 0, NULL);
+    for (char **line = kmr_ctl_split(out, "\n"); *line; line++) {
+        json_auto_t *root = json_loads(*line, 0, NULL);
         const json_t *ret = json_object_get(root, "return");
-        const char *id = json_string_value(json_object_get(root, "id"));
         const json_t *qemu = json_object_get(ret, "qemu");
 
-        if (id && strcmp(id, "commands") == 0) {
+        if (kmr_ctl_json_is(root, "id", "commands")) {
             collect_names(commands, ret, "name");
-        } else if (id && strcmp(id, "machines") == 0) {
-            collect_names(caps->machines, ret, "name");
-            collect_names(caps->machines, ret, "alias");
-        } else if (id && strcmp(id, "devices") == 0) {
-            collect_names(caps->devices, ret, "name");
-        } else if (id && strcmp(id, "engine") == 0) {
-            caps->has_shadows = json_object_get(ret, "shadows") != NULL;
+        } else if (kmr_ctl_json_is(root, "id", "machines")) {
+            collect_names(emulator->machines, ret, "name");
+            collect_names(emulator->machines, ret, "alias");
+        } else if (kmr_ctl_json_is(root, "id", "devices")) {
+            collect_names(emulator->devices, ret, "name");
+        } else if (kmr_ctl_json_is(root, "id", "engine")) {
+            emulator->has_shadows = json_object_get(ret, "shadows") != NULL;
         } else if (json_is_integer(json_object_get(qemu, "major"))) {
-            snprintf(version, sizeof(version), "QEMU %d.%d.%d",
-                     (int)json_integer_value(json_object_get(qemu, "major")),
-                     (int)json_integer_value(json_object_get(qemu, "minor")),
-                     (int)json_integer_value(json_object_get(qemu, "micro")));
+            version = kmr_ctl_text("QEMU %lld.%lld.%lld",
+                                   kmr_ctl_json_int(qemu, "major"),
+                                   kmr_ctl_json_int(qemu, "minor"),
+                                   kmr_ctl_json_int(qemu, "micro"));
         }
-        json_decref(root);
-        line += len + (line[len] == '\n');
     }
-    if (json_object_size(commands) == 0 || !version[0]) {
-        snprintf(ret_text, size, "no valid QMP response");
-        kind = KMR_EMULATOR_BROKEN;
-    } else {
-        snprintf(ret_text, size, "%s", version);
-        kind = json_object_get(commands, "query-kemari")
-                   ? KMR_EMULATOR_PATCHED
-                   : KMR_EMULATOR_UNPATCHED;
+    emulator->has_caps = json_object_size(emulator->machines) &&
+                         json_object_size(emulator->devices);
+    if (json_object_size(commands) == 0 || !version) {
+        emulator->detail = "no valid QMP response";
+        return;
     }
-    json_decref(commands);
-    return kind;
+    emulator->detail = version;
+    emulator->kind = json_object_get(commands, "query-kemari")
+                         ? KMR_EMULATOR_PATCHED
+                         : KMR_EMULATOR_UNPATCHED;
 }
 
 static void on_qemu_exit(const struct kmr_child_result *res, void *user)
 {
-    struct probe *probe = user;
-    int line_len = (int)strcspn(res->err, "\n");
-    char *text = probe->text;
+    const struct probe *probe = user;
+    struct kmr_emulator *emulator = probe->emulator;
+    int line_len = (int)MIN(strcspn(res->err, "\n"), ERROR_LINE_MAX);
 
-    if (line_len > ERROR_LINE_MAX) {
-        line_len = ERROR_LINE_MAX;
-    }
     if (res->end == KMR_CHILD_TIMEOUT) {
-        snprintf(text, TEXT_MAX, "no response within %u s",
-                 KMR_EMULATOR_TIMEOUT_MS / 1000);
+        emulator->detail =
+            kmr_ctl_text("no response within %u s", TIMEOUT_MS / 1000);
     } else if (res->end == KMR_CHILD_SIGNALED) {
-        snprintf(text, TEXT_MAX, "killed by signal %d", res->code);
+        emulator->detail = kmr_ctl_text("killed by signal %d", res->code);
     } else if (res->code == EXIT_CANNOT_EXECUTE && probe->run_as) {
-        snprintf(text, TEXT_MAX, "not executable by libvirt's user %s",
-                 probe->run_as);
+        emulator->detail =
+            kmr_ctl_text("not executable by libvirt's user %s", probe->run_as);
     } else if (res->code != 0) {
-        snprintf(text, TEXT_MAX, "exited with status %d: %.*s", res->code,
-                 line_len, res->err);
+        emulator->detail = kmr_ctl_text("exited with status %d: %.*s",
+                                        res->code, line_len, res->err);
     } else {
-        probe->kind = parse_responses(res->out, &probe->caps, text, TEXT_MAX);
+        parse_responses(res->out, emulator);
     }
 }
 
-/*
- * Finds the first of `users` that exists, and formats setpriv's options for it.
- * Returns its name, or NULL.
- */
-static const char *find_user(char ret_uid[OPTION_MAX], char ret_gid[OPTION_MAX])
+/* Returns the first of `users` that exists, or NULL. */
+static const struct passwd *find_user(void)
 {
-    for (size_t i = 0; i < sizeof(users) / sizeof(users[0]); i++) {
-        const struct passwd *user = getpwnam(users[i]);
+    const struct passwd *user = NULL;
 
-        if (user) {
-            snprintf(ret_uid, OPTION_MAX, "--reuid=%u", user->pw_uid);
-            snprintf(ret_gid, OPTION_MAX, "--regid=%u", user->pw_gid);
-            return users[i];
-        }
+    for (size_t i = 0; !user && i < G_N_ELEMENTS(users); i++) {
+        user = getpwnam(users[i]);
     }
-    return NULL;
+    return user;
 }
 
-void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
+/* Returns 0 if QEMU has run, whatever it has answered, or else -errno. */
+static int run_qemu(const char *path, struct kmr_emulator *emulator)
 {
     static const char session[] =
         "{\"execute\":\"qmp_capabilities\"}\n{\"execute\":\"query-version\"}\n"
@@ -197,10 +164,10 @@ void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
         "{\"execute\":\"query-machines\",\"id\":\"machines\"}\n"
         "{\"execute\":\"qom-list-types\",\"id\":\"devices\","
         "\"arguments\":{\"implements\":\"device\"}}\n{\"execute\":\"quit\"}\n";
-    char uid[OPTION_MAX], gid[OPTION_MAX];
+    const struct passwd *user = find_user();
     const char *argv[] = { "setpriv",
-                           uid,
-                           gid,
+                           kmr_ctl_text("--reuid=%u", user ? user->pw_uid : 0),
+                           kmr_ctl_text("--regid=%u", user ? user->pw_gid : 0),
                            "--init-groups",
                            "--no-new-privs",
                            "--reset-env",
@@ -219,35 +186,39 @@ void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
     struct kmr_child_spec spec = {
         .argv = argv,
         .input = session,
-        .timeout_ms = KMR_EMULATOR_TIMEOUT_MS,
+        .timeout_ms = TIMEOUT_MS,
         .out_max = OUTPUT_MAX,
     };
-    struct probe probe = { .kind = KMR_EMULATOR_BROKEN };
-    struct kmr_emulator *caps = &probe.caps;
-    bool has_caps;
-    int err = 0;
+    struct probe probe = { .emulator = emulator };
 
-    if (path[0] != '/' || access(path, X_OK) < 0) {
-        cb(KMR_EMULATOR_MISSING,
-           path[0] != '/' ? "not an absolute path" : strerror(errno), NULL,
-           user);
-        return;
-    }
     /* Root runs QEMU through setpriv. Other users run it directly. */
     if (geteuid() != 0) {
         spec.argv += setpriv_argc;
-    } else if (!(probe.run_as = find_user(uid, gid))) {
-        err = -ENOENT;
+    } else if (user) {
+        probe.run_as = kmr_ctl_text("%s", user->pw_name);
+    } else {
+        return -ENOENT;
     }
-    *caps = (struct kmr_emulator){ .machines = json_object(),
-                                   .devices = json_object() };
-    if (err || (err = kmr_child_run(&spec, on_qemu_exit, &probe))) {
-        snprintf(probe.text, sizeof(probe.text), "%s", strerror(-err));
+    return kmr_child_run(&spec, on_qemu_exit, &probe);
+}
+
+const struct kmr_emulator *kmr_emulator_probe(const char *path)
+{
+    struct kmr_emulator *emulator = KMR_CTL_NEW(struct kmr_emulator);
+
+    if (path[0] != '/' || access(path, X_OK) < 0) {
+        emulator->kind = KMR_EMULATOR_MISSING;
+        emulator->detail =
+            path[0] != '/' ? "not an absolute path" : strerror(errno);
+        return emulator;
     }
-    /* `cb` may run children, and calls of kmr_child_run() cannot be nested. */
-    has_caps =
-        json_object_size(caps->machines) && json_object_size(caps->devices);
-    cb(probe.kind, probe.text, has_caps ? caps : NULL, user);
-    json_decref(caps->machines);
-    json_decref(caps->devices);
+    emulator->kind = KMR_EMULATOR_BROKEN;
+    emulator->machines = kmr_ctl_keep_json(json_object());
+    emulator->devices = kmr_ctl_keep_json(json_object());
+    int err = run_qemu(path, emulator);
+
+    if (err) {
+        emulator->detail = strerror(-err);
+    }
+    return emulator;
 }

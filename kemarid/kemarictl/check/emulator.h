@@ -10,7 +10,7 @@
 
 #include <stdbool.h>
 
-#define KMR_EMULATOR_TIMEOUT_MS 30000u
+#include <jansson.h>
 
 enum kmr_emulator_kind {
     KMR_EMULATOR_PATCHED,   /* QEMU with Kemari's patches */
@@ -19,22 +19,20 @@ enum kmr_emulator_kind {
     KMR_EMULATOR_BROKEN,    /* failure, timeout, or invalid QMP output */
 };
 
-/* The machine types and device types that an emulator supports. */
-struct kmr_emulator;
+struct kmr_emulator {
+    enum kmr_emulator_kind kind;
+    const char *detail; /* QEMU's version, or the error */
+    bool has_caps;      /* QEMU has reported its machines and its devices. */
+    bool
+        has_shadows; /* No guest can return to the engine of 0.2, without them. */
+    json_t *machines, *devices; /* QEMU's descriptions, by name */
+};
 
 /*
- * Receives the result of a probe. `detail` is QEMU's version, or the error.
- * `caps` is NULL if QEMU reported no capabilities. Both are valid only during
- * the call.
+ * Probes the binary at the absolute `path`, and blocks for up to 30 s. The
+ * result is a scratch value.
  */
-typedef void (*kmr_emulator_cb)(enum kmr_emulator_kind kind, const char *detail,
-                                const struct kmr_emulator *caps, void *user);
-
-/*
- * Probes the binary at the absolute `path`, and calls `cb` exactly once before
- * it returns. Blocks for up to KMR_EMULATOR_TIMEOUT_MS.
- */
-void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user);
+const struct kmr_emulator *kmr_emulator_probe(const char *path);
 
 /* Returns true if `name` is a supported machine type, or an alias of one. */
 bool kmr_emulator_has_machine(const struct kmr_emulator *caps,
@@ -49,9 +47,6 @@ const char *kmr_emulator_resolve_machine(const struct kmr_emulator *caps,
 
 /* Returns true if the QOM device `type` is built into the emulator. */
 bool kmr_emulator_has_device(const struct kmr_emulator *caps, const char *type);
-
-/* Returns false for the engine of Kemari 0.2, to which no guest can return. */
-bool kmr_emulator_has_shadows(const struct kmr_emulator *caps);
 
 /*
  * Returns true if `path` resolves to a file in a directory that packages or

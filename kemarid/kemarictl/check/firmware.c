@@ -7,20 +7,17 @@
  * Each error returns a list of `edits`, which receives the changes to the XML
  * that `kemarictl check` suggests and `kemarictl import` applies (edit.h).
  */
-#include "kemarictl/check/firmware.h"
+#include "kemarictl/check/parts.h"
 
 #include <string.h>
 
 static void check_loader(struct kmr_check *check, const xmlNode *loader)
 {
-    json_t *edits;
-
     if (kmr_xml_prop_is(loader, "type", "pflash") &&
         !kmr_xml_prop_is(loader, "readonly", "yes")) {
-        edits = kmr_check_error(
-            check, loader, "os",
-            "a writable pflash loader is not tested with Kemari");
-        kmr_edit_set_attribute(edits, "readonly", "yes");
+        kmr_check_error(check, loader, "os",
+                        "a writable pflash loader is not tested with Kemari");
+        kmr_edit_set_attribute(check->fix, "readonly", "yes");
     }
 }
 
@@ -28,16 +25,15 @@ static void check_loader(struct kmr_check *check, const xmlNode *loader)
 static bool check_nvram(struct kmr_check *check, const xmlNode *nvram,
                         const char *attr, const char *supported)
 {
-    json_t *edits;
     const char *value = kmr_check_attr(nvram, attr, supported);
 
     if (strcmp(value, supported) != 0) {
-        edits = kmr_check_error(check, nvram, "os",
-                                "<nvram %s='%s'> is not supported: the UEFI "
-                                "variables must be in a raw file, which "
-                                "libvirt creates with default values",
-                                attr, value);
-        kmr_edit_remove(edits);
+        kmr_check_error(check, nvram, "os",
+                        "<nvram %s='%s'> is not supported: the UEFI "
+                        "variables must be in a raw file, which "
+                        "libvirt creates with default values",
+                        attr, value);
+        kmr_edit_remove(check->fix);
         return false;
     }
     return true;

@@ -5,7 +5,7 @@
  * kmr_edit_manual() adds the advice that `kemarictl check` prints with a
  * problem.
  */
-#include "kemarictl/check/host.h"
+#include "kemarictl/check/parts.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -21,12 +21,12 @@ static void check_bridges(struct kmr_check *check)
         const char *bridge = kmr_check_attr(source, "bridge", "");
 
         if (if_nametoindex(bridge) == 0) {
-            kmr_edit_manual(
-                kmr_check_warning(
-                    check, source, "host",
-                    "there is no bridge %s, so the VM cannot run on this node",
-                    bridge),
-                "create the bridge, or use another one");
+            kmr_check_warning(
+                check, source, "host",
+                "there is no bridge %s, so the VM cannot run on this node",
+                bridge);
+            kmr_edit_manual(check->fix,
+                            "create the bridge, or use another one");
         }
     }
 }
@@ -36,14 +36,14 @@ static void check_loader(struct kmr_check *check)
 {
     const xmlNode *loader = kmr_xml_find(check->root, "os/loader");
     g_autofree char *path = kmr_xml_text(loader);
-    json_t *edits;
 
     if (path && path[0] == '/' && access(path, F_OK) != 0) {
-        edits = kmr_check_warning(check, loader, "host",
-                                  "cannot access the firmware %s: %s", path,
-                                  strerror(errno));
-        kmr_edit_manual(edits, "provide it on every node, or choose one that "
-                               "`virsh domcapabilities` lists");
+        kmr_check_warning(check, loader, "host",
+                          "cannot access the firmware %s: %s", path,
+                          strerror(errno));
+        kmr_edit_manual(check->fix,
+                        "provide it on every node, or choose one that "
+                        "`virsh domcapabilities` lists");
     }
 }
 
@@ -66,32 +66,29 @@ void kmr_check_host(struct kmr_check *check)
 {
     bool has_tap =
         kmr_xml_find(check->root, "devices/interface[not(@type='user')]");
-    json_t *edits;
-    int err;
 
     check_bridges(check);
     check_loader(check);
     if (geteuid() != 0) {
-        edits = kmr_check_error(check, NULL, "host",
-                                "only root can check the host");
-        kmr_edit_manual(edits, "run this command as root");
+        kmr_check_error(check, NULL, "host", "only root can check the host");
+        kmr_edit_manual(check->fix, "run this command as root");
         return;
     }
-    err = has_tap ? try_open("/dev/net/tun") : 0;
+    int err = has_tap ? try_open("/dev/net/tun") : 0;
+
     if (err < 0) {
-        edits =
-            kmr_check_error(check, NULL, "host",
-                            "cannot open /dev/net/tun for the guest's NICs: %s",
-                            strerror(-err));
-        kmr_edit_manual(edits, "load the kernel module tun");
+        kmr_check_error(check, NULL, "host",
+                        "cannot open /dev/net/tun for the guest's NICs: %s",
+                        strerror(-err));
+        kmr_edit_manual(check->fix, "load the kernel module tun");
     }
     err =
         kmr_xml_prop_is(check->root, "type", "kvm") ? try_open("/dev/kvm") : 0;
     if (err < 0) {
-        edits = kmr_check_error(check, NULL, "host", "cannot open /dev/kvm: %s",
-                                strerror(-err));
+        kmr_check_error(check, NULL, "host", "cannot open /dev/kvm: %s",
+                        strerror(-err));
         kmr_edit_manual(
-            edits,
+            check->fix,
             "enable hardware virtualization, or set type='qemu' in <domain>");
     }
 }

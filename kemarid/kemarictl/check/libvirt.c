@@ -14,6 +14,7 @@
 #include "common/child.h"
 #include "common/clock.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/util/scratch.h"
 
 /* libvirt is slow when it probes an emulator for the first time. */
 #define TIMEOUT_MS 20000u
@@ -74,15 +75,14 @@ static void check_device(struct kmr_check *check, const char *arg)
 {
     struct kmr_device_rejection rejection;
     const char *type = resolve_alias(parse_driver(arg));
-    json_t *edits;
 
     if (!g_hash_table_contains(check->rejected_types, type) &&
         !kmr_check_type_supported(check, type, &rejection)) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, NULL, "libvirt",
             "the domain would get the QEMU device %s (%s), which is %s", type,
             parse_option(arg, "id", "no id"), rejection.reason);
-        kmr_edit_manual(edits, "%s", rejection.advice);
+        kmr_edit_manual(check->fix, "%s", rejection.advice);
     }
 }
 
@@ -95,11 +95,10 @@ static void check_blockdev(struct kmr_check *check, const char *arg)
     const char *type = parse_driver(arg);
 
     if (!g_strv_contains(drivers, type) && !has_domain_errors(check)) {
-        json_t *edits = kmr_check_error(
-            check, NULL, "libvirt",
-            "a disk would use the unsupported QEMU block driver %s", type);
-
-        kmr_edit_manual(edits, "use a file, a block device, NBD or RBD");
+        kmr_check_error(check, NULL, "libvirt",
+                        "a disk would use the unsupported QEMU block driver %s",
+                        type);
+        kmr_edit_manual(check->fix, "use a file, a block device, NBD or RBD");
     }
 }
 
@@ -154,8 +153,18 @@ static const char *xml_without_nics(const struct kmr_domxml *dom,
     return kmr_ctl_domain_dump(domain);
 }
 
-static void run_virsh(const char *const *argv, const char *input,
-                      kmr_child_cb cb, void *user)
+static void keep_result(const struct kmr_child_result *res, void *user)
+{
+    struct kmr_child_result *copy = user;
+
+    *copy = *res;
+    copy->out = kmr_ctl_keep(g_strchomp(g_strdup(res->out)), g_free);
+    copy->err = kmr_ctl_text("%s", res->err);
+}
+
+/* Returns the result with scratch texts. They are NULL if virsh has not run. */
+static struct kmr_child_result run_virsh(const char *const *argv,
+                                         const char *input)
 {
     static const char *const env[] = { "LC_ALL", "C", NULL };
     const struct kmr_child_spec spec = {
@@ -165,89 +174,87 @@ static void run_virsh(const char *const *argv, const char *input,
         .timeout_ms = TIMEOUT_MS,
         .out_max = OUTPUT_MAX,
     };
+    struct kmr_child_result result = {};
 
-    kmr_child_run(&spec, cb, user);
+    kmr_child_run(&spec, keep_result, &result);
+    return result;
 }
 
-static void to_native(const struct kmr_domxml *dom, const char *emulator,
-                      const char *uri, kmr_child_cb cb, void *user)
+static struct kmr_child_result to_native(const struct kmr_domxml *dom,
+                                         const char *emulator, const char *uri)
 {
     const char *argv[] = { "virsh", "--quiet",          "--connect",
                            uri,     "domxml-to-native", "qemu-argv",
                            "--xml", "/dev/stdin",       NULL };
-    KMR_CTL_SCRATCH_SCOPE;
     const char *text = xml_without_nics(dom, emulator);
 
-    if (text) {
-        run_virsh(argv, text, cb, user);
-    }
+    return text ? run_virsh(argv, text) : (struct kmr_child_result){};
 }
 
-static void keep_output(const struct kmr_child_result *res, void *user)
+/* Returns the output after a success, or else NULL. */
+static const char *output_of(struct kmr_child_result res)
 {
-    char **ret_out = user;
-
-    if (res->end == KMR_CHILD_EXITED && res->code == 0) {
-        *ret_out = g_strchomp(g_strdup(res->out));
-    }
+    return res.end == KMR_CHILD_EXITED && res.code == 0 ? res.out : NULL;
 }
 
 /* ---- The validation ---- */
 
-struct validation {
-    struct kmr_check *check;
-    const char *emulator;
-    char *rejection; /* libvirt's message, or NULL */
-};
-
-static void on_virsh_done(const struct kmr_child_result *res, void *user)
+/* Checks what libvirt would start. Returns why it rejects that, or NULL. */
+static const char *validate(struct kmr_check *check, const char *emulator)
 {
-    struct validation *run = user;
-    struct kmr_check *check = run->check;
-    json_t *edits;
+    struct kmr_child_result res =
+        to_native(check->domain->dom, emulator, check->libvirt_uri);
 
-    if (res->truncated) {
+    if (!res.out) {
+        return NULL;
+    }
+    if (res.truncated) {
         /* The devices that were cut off would pass unchecked. */
-        run->rejection = g_strdup("its QEMU command line is too long");
-    } else if (res->end == KMR_CHILD_EXITED && res->code == 0) {
-        check_command_line(check, res->out);
-    } else if (res->end != KMR_CHILD_EXITED ||
-               strstr(res->err, "failed to connect")) {
-        edits = kmr_check_warning(
+        return "its QEMU command line is too long";
+    }
+    if (output_of(res)) {
+        check_command_line(check, res.out);
+        return NULL;
+    }
+    if (res.end != KMR_CHILD_EXITED || strstr(res.err, "failed to connect")) {
+        kmr_check_warning(
             check, NULL, "libvirt",
             "libvirtd does not respond, so it has not validated the domain");
-        kmr_edit_manual(edits, "run `systemctl restart libvirtd`");
-    } else {
-        const char *text = last_error(res->err);
-
-        run->rejection = g_strndup(text, strcspn(text, "\n"));
+        kmr_edit_manual(check->fix, "run `systemctl restart libvirtd`");
+        return NULL;
     }
+    const char *text = last_error(res.err);
+
+    return kmr_ctl_text("%.*s", (int)strcspn(text, "\n"), text);
 }
 
-static bool is_accepted_without(const struct validation *run, xmlNode *node)
+static bool is_accepted_without(const struct kmr_check *check,
+                                const char *emulator, xmlNode *node)
 {
+    KMR_CTL_SCRATCH_SCOPE;
     xmlNode *gap = xmlNewDocComment(node->doc, BAD_CAST "");
-    g_autofree char *command = NULL;
 
     xmlReplaceNode(node, gap);
-    to_native(run->check->domain->dom, run->emulator, run->check->libvirt_uri,
-              keep_output, &command);
+    bool accepted =
+        output_of(to_native(check->domain->dom, emulator, check->libvirt_uri));
+
     xmlFreeNode(xmlReplaceNode(gap, node));
-    return command != NULL;
+    return accepted;
 }
 
 /*
  * libvirt's messages have no position. So this returns the innermost element
  * without which libvirt accepts the domain, or else the root.
  */
-static const xmlNode *find_rejected(const struct validation *run)
+static const xmlNode *find_rejected(const struct kmr_check *check,
+                                    const char *emulator)
 {
     uint64_t until_ms = kmr_now_ms() + SEARCH_MS;
-    xmlNode *found = run->check->domain->root;
+    xmlNode *found = check->domain->root;
     xmlNode *node = xmlLastElementChild(found);
 
     while (node && kmr_now_ms() < until_ms) {
-        if (is_accepted_without(run, node)) {
+        if (is_accepted_without(check, emulator, node)) {
             found = node;
             node = xmlLastElementChild(node);
         } else {
@@ -259,36 +266,31 @@ static const xmlNode *find_rejected(const struct validation *run)
 
 void kmr_check_libvirt(struct kmr_check *check, const char *emulator)
 {
-    struct validation run = { .check = check, .emulator = emulator };
+    const char *rejection = validate(check, emulator);
 
-    to_native(check->domain->dom, emulator, check->libvirt_uri, on_virsh_done,
-              &run);
-    if (run.rejection && has_domain_errors(check)) {
+    if (rejection && has_domain_errors(check)) {
         kmr_check_warning(check, NULL, "libvirt",
                           "the domain is rejected, possibly because of the "
                           "errors above: %s",
-                          run.rejection);
-    } else if (run.rejection) {
-        kmr_check_error(check, find_rejected(&run), "libvirt",
-                        "the domain is rejected: %s", run.rejection);
+                          rejection);
+    } else if (rejection) {
+        kmr_check_error(check, find_rejected(check, emulator), "libvirt",
+                        "the domain is rejected: %s", rejection);
     }
-    g_free(run.rejection);
 }
 
 /* ---- Queries ---- */
 
-char *kmr_check_libvirt_volume_path(const struct kmr_check *check,
-                                    const char *pool, const char *volume)
+const char *kmr_check_libvirt_volume_path(const struct kmr_check *check,
+                                          const char *pool, const char *volume)
 {
     const char *argv[] = { "virsh",    "--connect", check->libvirt_uri,
                            "vol-path", "--pool",    pool,
                            "--vol",    volume,      NULL };
-    g_autofree char *path = NULL;
+    const char *path =
+        check->libvirt_uri ? output_of(run_virsh(argv, NULL)) : NULL;
 
-    if (check->libvirt_uri) {
-        run_virsh(argv, NULL, keep_output, &path);
-    }
-    return path && path[0] == '/' ? g_steal_pointer(&path) : NULL;
+    return path && path[0] == '/' ? path : NULL;
 }
 
 xmlDoc *kmr_check_libvirt_network(const struct kmr_check *check,
@@ -297,11 +299,9 @@ xmlDoc *kmr_check_libvirt_network(const struct kmr_check *check,
     const char *argv[] = { "virsh",       "--connect", check->libvirt_uri,
                            "net-dumpxml", "--network", name,
                            NULL };
-    g_autofree char *xml = NULL;
+    const char *xml =
+        check->libvirt_uri ? output_of(run_virsh(argv, NULL)) : NULL;
 
-    if (check->libvirt_uri) {
-        run_virsh(argv, NULL, keep_output, &xml);
-    }
     return xml ? kmr_xml_parse(xml, strlen(xml)) : NULL;
 }
 
@@ -309,10 +309,9 @@ char *kmr_check_libvirt_loader(const struct kmr_domxml *dom,
                                const char *emulator, const char *uri,
                                bool *ret_secure)
 {
-    g_autofree char *command = NULL;
+    const char *command = output_of(to_native(dom, emulator, uri));
     g_auto(GStrv) args = NULL;
 
-    to_native(dom, emulator, uri, keep_output, &command);
     if (!command || !g_shell_parse_argv(command, NULL, &args, NULL)) {
         return NULL;
     }

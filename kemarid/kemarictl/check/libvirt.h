@@ -14,9 +14,9 @@
  */
 void kmr_check_libvirt(struct kmr_check *check, const char *emulator);
 
-/* Returns the local path of a storage volume, to g_free(), or NULL. */
-char *kmr_check_libvirt_volume_path(const struct kmr_check *check,
-                                    const char *pool, const char *volume);
+/* Returns the local path of a storage volume as a scratch value, or NULL. */
+const char *kmr_check_libvirt_volume_path(const struct kmr_check *check,
+                                          const char *pool, const char *volume);
 
 /* Returns the XML of a libvirt network, to xmlFreeDoc(), or NULL. */
 xmlDoc *kmr_check_libvirt_network(const struct kmr_check *check,

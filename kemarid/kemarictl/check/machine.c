@@ -6,7 +6,7 @@
  * The kmr_edit_*() calls change nothing here. They attach a fix to the error,
  * for `kemarictl check` to print and `kemarictl import` to apply (edit.h).
  */
-#include "kemarictl/check/machine.h"
+#include "kemarictl/check/parts.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -96,14 +96,12 @@ static void check_vcpus(struct kmr_check *check)
     const char *current = kmr_check_attr(vcpu, "current", NULL);
     unsigned count =
         current ? (unsigned)strtoul(current, NULL, 10) : check->domain->vcpus;
-    json_t *edits;
 
     if (count > VCPUS_MAX) {
-        edits = kmr_check_error(check, vcpu, "vcpu",
-                                "%u vCPUs exceed the maximum of %u", count,
-                                VCPUS_MAX);
-        replace_vcpu(edits, vcpu, VCPUS_MAX);
-        remove_conflicts(edits, check->root, VCPUS_MAX);
+        kmr_check_error(check, vcpu, "vcpu",
+                        "%u vCPUs exceed the maximum of %u", count, VCPUS_MAX);
+        replace_vcpu(check->fix, vcpu, VCPUS_MAX);
+        remove_conflicts(check->fix, check->root, VCPUS_MAX);
     }
 }
 
@@ -129,29 +127,28 @@ static void check_cpu_model(struct kmr_check *check)
 {
     const xmlNode *cpu = kmr_xml_child(check->root, "cpu");
     bool passthrough = is_passthrough(cpu);
-    json_t *edits;
 
     /* An enabled invariant TSC can migrate only with a fixed frequency. */
     KMR_XML_EACH(n, cpu, "feature[@name='invtsc']") {
         if (is_feature_enabled(n) && !has_tsc_frequency(check)) {
-            edits = kmr_check_error(
+            kmr_check_error(
                 check, n, "cpu",
                 "invtsc makes the guest depend on this host's TSC frequency");
-            kmr_edit_remove(edits);
+            kmr_edit_remove(check->fix);
         }
     }
     if (passthrough && kmr_xml_prop_is(cpu, "migratable", "off")) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, cpu, "cpu",
             "migratable='off' enables CPU features that cannot be migrated");
-        kmr_edit_remove_attribute(edits, "migratable");
+        kmr_edit_remove_attribute(check->fix, "migratable");
     }
     if (passthrough || kmr_xml_prop_is(cpu, "mode", "host-model")) {
-        edits = kmr_check_warning(check, cpu, "cpu",
-                                  "the guest uses the host's CPU model, so all "
-                                  "nodes need identical CPUs");
-        kmr_edit_manual(edits, "if they differ, use the model that `virsh "
-                               "hypervisor-cpu-baseline` computes");
+        kmr_check_warning(check, cpu, "cpu",
+                          "the guest uses the host's CPU model, so all "
+                          "nodes need identical CPUs");
+        kmr_edit_manual(check->fix, "if they differ, use the model that `virsh "
+                                    "hypervisor-cpu-baseline` computes");
     }
 }
 
@@ -171,21 +168,21 @@ static void check_cpu_state(struct kmr_check *check)
 {
     const xmlNode *cpu = kmr_xml_child(check->root, "cpu");
     const xmlNode *pmu = kmr_xml_find(check->root, "features/pmu");
-    json_t *edits;
 
     if (may_have_feature(cpu, "vmx")) {
-        edits = kmr_check_warning(check, cpu, "cpu",
-                                  "with vmx, a takeover restarts the "
-                                  "preemption timer of a nested guest");
-        kmr_edit_manual(edits, "if the guest runs VMs, expect one late timer "
-                               "in them; otherwise ignore this");
+        kmr_check_warning(check, cpu, "cpu",
+                          "with vmx, a takeover restarts the "
+                          "preemption timer of a nested guest");
+        kmr_edit_manual(check->fix,
+                        "if the guest runs VMs, expect one late timer "
+                        "in them; otherwise ignore this");
     }
     if (pmu ? !kmr_xml_prop_is(pmu, "state", "off") : is_passthrough(cpu)) {
-        edits = kmr_check_warning(check, pmu ? pmu : cpu, "cpu",
-                                  "with a PMU, a takeover clears the last "
-                                  "branch records");
-        kmr_edit_manual(edits, "if the guest runs a profiler, expect one "
-                               "incomplete sample; otherwise ignore this");
+        kmr_check_warning(check, pmu ? pmu : cpu, "cpu",
+                          "with a PMU, a takeover clears the last "
+                          "branch records");
+        kmr_edit_manual(check->fix, "if the guest runs a profiler, expect one "
+                                    "incomplete sample; otherwise ignore this");
     }
 }
 
@@ -194,12 +191,11 @@ static void check_cpu_state(struct kmr_check *check)
 static void check_memory(struct kmr_check *check)
 {
     const xmlNode *node = kmr_xml_child(check->root, "launchSecurity");
-    json_t *edits;
 
     if (node) {
-        edits = kmr_check_error(check, node, "launchSecurity",
-                                "encrypted guest memory cannot be replicated");
-        kmr_edit_remove(edits);
+        kmr_check_error(check, node, "launchSecurity",
+                        "encrypted guest memory cannot be replicated");
+        kmr_edit_remove(check->fix);
     }
 }
 
@@ -219,16 +215,14 @@ static const char *const supported_enlightenments[] = {
 
 static void check_hyperv(struct kmr_check *check, const xmlNode *hyperv)
 {
-    json_t *edits;
-
     if (kmr_xml_prop_is(hyperv, "mode", "passthrough")) {
-        edits = kmr_check_error(check, hyperv, "features",
-                                "mode='passthrough' enables Hyper-V features "
-                                "that another host may lack");
-        kmr_edit_replace(edits, "<hyperv><relaxed state='on'/>"
-                                "<vapic state='on'/>"
-                                "<spinlocks state='on' retries='8191'/>"
-                                "<vpindex state='on'/></hyperv>");
+        kmr_check_error(check, hyperv, "features",
+                        "mode='passthrough' enables Hyper-V features "
+                        "that another host may lack");
+        kmr_edit_replace(check->fix, "<hyperv><relaxed state='on'/>"
+                                     "<vapic state='on'/>"
+                                     "<spinlocks state='on' retries='8191'/>"
+                                     "<vpindex state='on'/></hyperv>");
         return;
     }
     KMR_XML_EACH(n, hyperv, ENABLED) {
@@ -236,31 +230,28 @@ static void check_hyperv(struct kmr_check *check, const xmlNode *hyperv)
             (kmr_xml_is(n, "reenlightenment") && has_tsc_frequency(check))) {
             continue;
         }
-        edits = kmr_check_error(
+        kmr_check_error(
             check, n, "features", "the Hyper-V enlightenment <%s> %s",
             (const char *)n->name,
             kmr_xml_is(n, "reenlightenment")
                 ? "cannot migrate without <timer name='tsc' frequency='...'/>"
                 : "is not tested with Kemari");
-        kmr_edit_remove(edits);
+        kmr_edit_remove(check->fix);
     }
 }
 
 static void check_acpi(struct kmr_check *check, const xmlNode *features)
 {
-    json_t *edits;
-
     if (kmr_xml_child(features, "acpi")) {
         return;
     }
-    edits =
-        kmr_check_error(check, features ? features : check->root, "features",
-                        "without ACPI the guest cannot be shut down, and "
-                        "libvirt passes an option that QEMU has removed");
+    kmr_check_error(check, features ? features : check->root, "features",
+                    "without ACPI the guest cannot be shut down, and "
+                    "libvirt passes an option that QEMU has removed");
     if (features) {
-        kmr_edit_set_child(edits, "<acpi/>");
+        kmr_edit_set_child(check->fix, "<acpi/>");
     } else {
-        kmr_edit_set_child(edits, "<features><acpi/></features>");
+        kmr_edit_set_child(check->fix, "<features><acpi/></features>");
     }
 }
 
@@ -268,20 +259,19 @@ static void check_features(struct kmr_check *check)
 {
     const xmlNode *features = kmr_xml_child(check->root, "features");
     struct kmr_device_rejection rejection;
-    json_t *edits;
 
     check_acpi(check, features);
     KMR_XML_EACH(n, features, ENABLED) {
         if (!kmr_check_is_one_of(n, supported_features)) {
-            edits = kmr_check_error(check, n, "features",
-                                    "<%s> is not tested with Kemari",
-                                    (const char *)n->name);
-            kmr_edit_remove(edits);
+            kmr_check_error(check, n, "features",
+                            "<%s> is not tested with Kemari",
+                            (const char *)n->name);
+            kmr_edit_remove(check->fix);
         } else if (kmr_xml_is(n, "vmcoreinfo") &&
                    !kmr_check_type_supported(check, "vmcoreinfo", &rejection)) {
-            edits = kmr_check_error(check, n, "features", "<vmcoreinfo> is %s",
-                                    rejection.reason);
-            kmr_check_add_advice(edits, &rejection);
+            kmr_check_error(check, n, "features", "<vmcoreinfo> is %s",
+                            rejection.reason);
+            kmr_check_add_advice(check->fix, &rejection);
         }
     }
     check_hyperv(check, kmr_xml_child(features, "hyperv"));
@@ -296,26 +286,25 @@ static void check_features(struct kmr_check *check)
 static void check_machine_type(struct kmr_check *check, const xmlNode *type)
 {
     const char *machine = kmr_check_attr(type, "machine", NULL);
-    json_t *edits;
 
     if (!machine) {
         return;
     }
     if (strcmp(machine, "pc") != 0 && strcmp(machine, "q35") != 0 &&
         !g_str_has_prefix(machine, "pc-")) {
-        edits = kmr_check_error(
+        kmr_check_error(
             check, type, "os",
             "machine='%s' is not a pc or q35 machine type of upstream QEMU",
             machine);
     } else if (check->emulator &&
                !kmr_emulator_has_machine(check->emulator, machine)) {
-        edits = kmr_check_error(check, type, "os",
-                                "Kemari's emulator does not know machine='%s'",
-                                machine);
+        kmr_check_error(check, type, "os",
+                        "Kemari's emulator does not know machine='%s'",
+                        machine);
     } else {
         return;
     }
-    kmr_edit_set_attribute(edits, "machine",
+    kmr_edit_set_attribute(check->fix, "machine",
                            kmr_check_is_q35(check) ? "q35" : "pc");
 }
 
@@ -326,11 +315,12 @@ static void check_real_time(struct kmr_check *check)
                      "cputune/*[@scheduler='fifo' or @scheduler='rr']");
 
     if (setting) {
+        kmr_check_warning(check, setting, "cputune",
+                          "a real-time guest misses deadlines at each "
+                          "checkpoint and takeover, and can starve the "
+                          "replication");
         kmr_edit_manual(
-            kmr_check_warning(check, setting, "cputune",
-                              "a real-time guest misses deadlines at each "
-                              "checkpoint and takeover, and can starve the "
-                              "replication"),
+            check->fix,
             "make the application redundant instead, or give <emulatorpin> "
             "cores of its own on each host");
     }

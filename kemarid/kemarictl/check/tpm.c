@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Checks a domain's TPM. Its state image is also checked as a disk. */
-#include "kemarictl/check/tpm.h"
+#include "kemarictl/check/parts.h"
 
 #include "hypervisor/domxml_tpm.h"
 
@@ -8,19 +8,17 @@ static void check_image(struct kmr_check *check,
                         const struct kmr_ctl_disk *image)
 {
     const char *label = "disk " KMR_DOMXML_TPM_TARGET;
-    json_t *edits;
 
     if (!check->domain->has_tpm) {
-        edits =
-            kmr_check_error(check, image->element, label,
-                            "this is a TPM state image, but there is no TPM");
-        kmr_edit_remove(edits);
+        kmr_check_error(check, image->element, label,
+                        "this is a TPM state image, but there is no TPM");
+        kmr_edit_remove(check->fix);
     } else if (!image->writable ||
                kmr_xml_find(image->element,
                             "shareable | driver[@type!='raw']")) {
-        edits = kmr_check_error(check, image->element, label,
-                                "this disk cannot hold the TPM's state");
-        kmr_edit_manual(edits, "make it raw, writable and not shareable");
+        kmr_check_error(check, image->element, label,
+                        "this disk cannot hold the TPM's state");
+        kmr_edit_manual(check->fix, "make it raw, writable and not shareable");
     }
 }
 
@@ -46,18 +44,18 @@ void kmr_check_tpm(struct kmr_check *check)
     const char *objection = kmr_domxml_tpm_objection(tpm);
     g_autofree char *path =
         kmr_domxml_tpm_default_path(check->root, check->replicated_disks);
-    json_t *edits;
 
     if (objection) {
-        advise(kmr_check_error(check, tpm, "tpm", "%s", objection), tpm);
+        kmr_check_error(check, tpm, "tpm", "%s", objection);
+        advise(check->fix, tpm);
     } else if (image) {
         check_image(check, image);
     } else if (tpm && !path) {
-        edits =
-            kmr_check_error(check, tpm, "tpm",
-                            "its state needs a volume on the shared storage");
-        kmr_edit_manual(edits, "add a zeroed raw <disk> of at least 1 MiB with "
-                               "<target dev='" KMR_DOMXML_TPM_TARGET
-                               "' bus='virtio'/>");
+        kmr_check_error(check, tpm, "tpm",
+                        "its state needs a volume on the shared storage");
+        kmr_edit_manual(check->fix,
+                        "add a zeroed raw <disk> of at least 1 MiB with "
+                        "<target dev='" KMR_DOMXML_TPM_TARGET
+                        "' bus='virtio'/>");
     }
 }

@@ -52,24 +52,21 @@ static void pin_macs(xmlNode *root, const xmlNode *previous, const char *xml)
     }
 }
 
-struct machine {
-    const char *alias;
-    char *versioned; /* An emulator that lacks this type replaces it. */
-};
-
-/* `kemarictl check` reports a broken emulator and an unknown machine type. */
-static void on_probed(enum kmr_emulator_kind, const char *,
-                      const struct kmr_emulator *caps, void *user)
+/*
+ * Returns `versioned`, unless the emulator at `path` lacks that type and has
+ * its own for `alias`. `kemarictl check` reports a broken emulator and an
+ * unknown machine type.
+ */
+static const char *resolve_machine(const char *path, const char *alias,
+                                   const char *versioned)
 {
-    struct machine *machine = user;
+    const struct kmr_emulator *emulator = kmr_emulator_probe(path);
 
-
-    if (caps && !(machine->versioned &&
-                  kmr_emulator_has_machine(caps, machine->versioned))) {
-        g_free(machine->versioned);
-        machine->versioned =
-            g_strdup(kmr_emulator_resolve_machine(caps, machine->alias));
+    if (!emulator->has_caps ||
+        (versioned && kmr_emulator_has_machine(emulator, versioned))) {
+        return versioned;
     }
+    return kmr_emulator_resolve_machine(emulator, alias);
 }
 
 /*
@@ -113,8 +110,8 @@ static void pin_machine(const struct kmr_ctl_domain *domain)
     const char *emulator = kmr_config_emulator(kmr_ctl_settings());
     const char *own = domain->emulator;
     bool has_own = own && kmr_emulator_is_trusted(own);
-    g_autofree char *alias = kmr_xml_text(kmr_xml_find(type, "@machine"));
-    struct machine machine = { .alias = alias ? alias : DEFAULT_MACHINE };
+    const char *alias = kmr_ctl_xml_str(type, "@machine");
+    const char *versioned = NULL;
 
     if (!emulator[0] && has_own) {
         emulator = own;
@@ -122,14 +119,14 @@ static void pin_machine(const struct kmr_ctl_domain *domain)
     if (!type || !emulator[0]) {
         return;
     }
-    if (!strchr(machine.alias, '.')) {
-        kmr_emulator_probe(has_own ? own : DISTRIBUTION_EMULATOR, on_probed,
-                           &machine);
-        kmr_emulator_probe(emulator, on_probed, &machine);
+    if (!strchr(alias, '.')) {
+        alias = *alias ? alias : DEFAULT_MACHINE;
+        versioned =
+            resolve_machine(has_own ? own : DISTRIBUTION_EMULATOR, alias, NULL);
+        versioned = resolve_machine(emulator, alias, versioned);
     }
-    if (machine.versioned) {
-        kmr_xml_set(type, "machine", machine.versioned);
-        g_free(machine.versioned);
+    if (versioned) {
+        kmr_xml_set(type, "machine", versioned);
     }
     pin_firmware(domain, emulator);
 }

@@ -21,27 +21,6 @@
 KMR_CTL_TASK_DEFINE(probe_emulator, .name = "probe-emulator");
 KMR_CTL_TASK_DEFINE(select_emulator, .name = "select-emulator");
 
-struct probe {
-    struct probe_emulator_reply *reply;
-    const char *error;
-};
-
-static void on_probed(enum kmr_emulator_kind kind, const char *detail,
-                      const struct kmr_emulator *caps, void *user)
-{
-    struct probe *probe = user;
-
-    if (kind == KMR_EMULATOR_PATCHED) {
-        probe->reply->version =
-            kmr_ctl_keep(g_strdup(strpbrk(detail, "0123456789")), g_free);
-        probe->reply->shadows = kmr_emulator_has_shadows(caps);
-    } else if (kind == KMR_EMULATOR_UNPATCHED) {
-        probe->error = "it lacks Kemari's patches";
-    } else {
-        probe->error = kmr_ctl_text("%s", detail);
-    }
-}
-
 /*
  * Runs the emulator, and has libvirt do so too, which AppArmor may forbid.
  * libvirt caches its probe, which would otherwise delay the first standby.
@@ -49,12 +28,16 @@ static void on_probed(enum kmr_emulator_kind kind, const char *detail,
 static kmr_err run_emulator(const char *path,
                             struct probe_emulator_reply *reply)
 {
-    struct probe probe = { .reply = reply };
+    const struct kmr_emulator *emulator = kmr_emulator_probe(path);
 
-    kmr_emulator_probe(path, on_probed, &probe);
-    if (probe.error) {
-        return kmr_ctl_fail(-EIO, "%s", probe.error);
+    if (emulator->kind == KMR_EMULATOR_UNPATCHED) {
+        return kmr_ctl_fail(-EIO, "it lacks Kemari's patches");
     }
+    if (emulator->kind != KMR_EMULATOR_PATCHED) {
+        return kmr_ctl_fail(-EIO, "%s", emulator->detail);
+    }
+    reply->version = strpbrk(emulator->detail, "0123456789");
+    reply->shadows = emulator->has_shadows;
     return kmr_ctl_program_virsh(KMR_ARGV("domcapabilities", "--emulatorbin",
                                           path, "--virttype", "qemu"),
                                  NULL, LIBVIRT_TIMEOUT_MS, NULL);

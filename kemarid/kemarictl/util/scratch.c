@@ -23,6 +23,16 @@ void *kmr_ctl_keep(void *block, GDestroyNotify destroy)
     return block;
 }
 
+static void release_json(void *json)
+{
+    json_decref(json);
+}
+
+json_t *kmr_ctl_keep_json(json_t *json)
+{
+    return kmr_ctl_keep(json, release_json);
+}
+
 guint kmr_ctl_scratch_mark(void)
 {
     return values.length;
@@ -46,6 +56,12 @@ const char *kmr_ctl_text(const char *format, ...)
     text = g_strdup_vprintf(format, args);
     va_end(args);
     return kmr_ctl_keep(text, g_free);
+}
+
+char **kmr_ctl_split(const char *text, const char *separator)
+{
+    return kmr_ctl_keep(g_strsplit(text, separator, -1),
+                        (GDestroyNotify)g_strfreev);
 }
 
 const char *kmr_ctl_xml_str(const xmlNode *node, const char *format, ...)

@@ -10,16 +10,23 @@
  */
 
 #include <glib.h>
+#include <jansson.h>
 #include <libxml/tree.h>
 
 /* Hands `block` over, to be freed by `destroy`. Returns `block`. */
 void *kmr_ctl_keep(void *block, GDestroyNotify destroy);
+
+/* Does the same for the reference `json`. */
+json_t *kmr_ctl_keep_json(json_t *json);
 
 /* Returns a zeroed object of `type`. */
 #define KMR_CTL_NEW(type) ((type *)kmr_ctl_keep(g_new0(type, 1), g_free))
 
 /* Returns the text that the printf(3) `format` yields. */
 const char *kmr_ctl_text(const char *format, ...) G_GNUC_PRINTF(1, 2);
+
+/* Returns the parts of `text` between the `separator`s, and then NULL. */
+char **kmr_ctl_split(const char *text, const char *separator);
 
 /*
  * Returns the text of the first element or attribute that an XPath selects from

@@ -12,6 +12,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/effect.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/client.h"
 
 #define WAIT_MS 65000 /* kemarid gives up first. */
@@ -47,16 +48,6 @@ GPtrArray *kmr_ctl_task_pool(void)
 {
     return kmr_ctl_keep(g_ptr_array_new_with_free_func(g_free),
                         (GDestroyNotify)g_ptr_array_unref);
-}
-
-static void release_json(void *json)
-{
-    json_decref(json);
-}
-
-json_t *kmr_ctl_keep_json(json_t *json)
-{
-    return kmr_ctl_keep(json, release_json);
 }
 
 /* ---- The node that runs a task ---- */

@@ -77,9 +77,6 @@ extern const char *kmr_ctl_online_nodes[];
 /* Returns "NODE: ERROR", unless the answer's error begins with its node. */
 const char *kmr_ctl_task_blame(const char *node, const char *error);
 
-/* Makes the reference `json` a scratch value, and returns it. */
-json_t *kmr_ctl_keep_json(json_t *json);
-
 /* Returns the name of the node on which this task runs. */
 const char *kmr_ctl_task_node(void);
 
