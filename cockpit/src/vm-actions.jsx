@@ -12,7 +12,7 @@ import { Confirm, OpenDialog } from "./confirm.jsx";
 const BACKUP_DIRECTORY = "/var/backups/kemari";
 const BACKUP_DIRECTORY_KEY = "kemari:backup-directory";
 
-function Backup({ args, ...props }) {
+function Backup({ args, node, ...props }) {
     const [directory, setDirectory] = useState(
         localStorage.getItem(BACKUP_DIRECTORY_KEY) ?? BACKUP_DIRECTORY,
     );
@@ -27,10 +27,11 @@ function Backup({ args, ...props }) {
         <Confirm args={valid ? [...args, directory] : null} {...props}>
             <p>
                 If the directory has an earlier backup, only the changes are
-                copied.
+                copied. The backup is written by{" "}
+                {node ?? "a host that has the VM's data"}.
             </p>
             <FormGroup
-                label="Absolute path of an existing directory on this host"
+                label="Absolute path of a directory that all hosts mount"
                 fieldId="directory"
             >
                 <TextInput
@@ -84,6 +85,7 @@ export function VmActions({ pair, disabled }) {
                     <Dialog
                         title={`${verb} ${pair.domain ?? pair.name}`}
                         args={[command, pair.name]}
+                        node={pair.primary?.node}
                         {...{ verb, danger, children }}
                     />,
                 ),

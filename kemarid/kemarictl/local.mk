@@ -226,15 +226,20 @@ kemarictl_SOURCES = \
 	%D%/adopt/transfer_tpm.c %D%/adopt/transfer_tpm.h \
 	%D%/adopt/transfer_xml.c %D%/adopt/transfer_xml.h \
 	%D%/backup/backup.c %D%/backup/backup.h \
+	%D%/backup/backup_checkpoint.c %D%/backup/backup_checkpoint.h \
 	%D%/backup/backup_command.c \
 	%D%/backup/backup_export.c %D%/backup/backup_export.h \
 	%D%/backup/backup_job.c %D%/backup/backup_job.h \
 	%D%/backup/backup_label.c %D%/backup/backup_label.h \
 	%D%/backup/backup_list.c %D%/backup/backup_list.h \
+	%D%/backup/backup_reach.c %D%/backup/backup_reach.h \
 	%D%/backup/recover.c \
 	%D%/backup/restore.c %D%/backup/restore.h \
+	%D%/backup/restore_command.c \
+	%D%/backup/restore_plan.c %D%/backup/restore_plan.h \
 	%D%/backup/restore_replicas.c %D%/backup/restore_replicas.h \
 	%D%/backup/site_copy.c \
+	%D%/backup/site_disks.c %D%/backup/site_disks.h \
 	%D%/backup/site_promote.c \
 	%D%/backup/site_setup.c \
 	%D%/backup/site_ticket.c %D%/backup/site_ticket.h \

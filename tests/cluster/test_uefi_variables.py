@@ -154,7 +154,8 @@ def test_backup_restore_and_release_on_other_hosts():
     first, second = pair.sides()
     third, = set(base.nodes()) - {first, second}
     wait_boots(first, 1)
-    pair.shell(third, "kemarictl stop vm0\nkemarictl backup vm0 /var/backups")
+    pair.shell(third, "kemarictl stop vm0\n"
+                      "kemarictl backup vm0 /var/backups --local")
     saved, = live_path(third, "/var/backups/vm0").glob("*/nvram.fd")
     assert boots_in(saved) == 1
 

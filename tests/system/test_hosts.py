@@ -50,6 +50,7 @@ class CommonTests(Suite):
     def test_backup(self, vm):
         """The timer's service makes a full backup, and then an increment."""
         ssh.run(vm.primary, f"rm -rf {BACKUPS} && mkdir {BACKUPS}")
+        units.allow_local_backups(vm.primary)
         ssh.run(vm.primary, "systemctl start kemari-backup.service")
         vm.assert_recovers(on=vm.primary)  # The guest stops writing here.
         ssh.run(vm.primary, "systemctl start kemari-backup.service")
@@ -180,6 +181,7 @@ class TestWindows11Machine(Suite):
     def run_timers(self):
         host, _ = state.wait_protected()
         ssh.run(host, f"mkdir -p {BACKUPS} {units.METRICS}")
+        units.allow_local_backups(host)
         assert "vm0: backed up to" in units.fire_timer(host, "kemari-backup")
         assert "vm0" in units.fire_timer(host, "kemari-verify")
         units.fire_timer(host, "kemari-site")

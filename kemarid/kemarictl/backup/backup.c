@@ -21,9 +21,9 @@
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/nvram.h"
-#include "kemarictl/vm/pair_status.h"
 
 #define SCRATCH_DEFAULT "/var/lib/libvirt/images"
 #define TOOL_TIMEOUT_MS 60000u
@@ -57,34 +57,24 @@ static kmr_err find_scratch(const struct kmr_ctl_args *args, char **ret_path)
         err, "the scratch directory (--scratch) is refused: ");
 }
 
-static kmr_err check_domain(const char *vm, const struct kmr_ctl_domain *domain,
-                            const char *store)
+static kmr_err check_directories(const struct kmr_ctl_operation *op,
+                                 const char *store, const char *uuid)
 {
-    if (!kmr_ctl_domain_writable(domain->disks)) {
-        return kmr_ctl_fail(-ENOENT, "%s has no writable disk", vm);
-    }
+    TRY(kmr_ctl_backup_check_store(store));
     /* --keep would remove that VM's backups. */
-    if (kmr_ctl_backup_store_is_foreign(store, domain->uuid)) {
+    if (kmr_ctl_backup_store_is_foreign(store, uuid)) {
         return kmr_ctl_fail(
             -EEXIST,
             "%s has the backups of a VM with another UUID; rename it, or use "
             "another directory",
             store);
     }
-    printf("Plan: %s is copied to %s.\n", vm, store);
-    KMR_CTL_EACH_DISK(disk, domain) {
-        if (!disk->writable && disk->kind != KMR_CTL_DISK_EMPTY) {
-            printf("  %s is NOT backed up: it is read-only or removable\n",
-                   disk->target);
-        }
-    }
-    return 0;
+    return op->vm.runs_here ? find_scratch(op->args, NULL) : 0;
 }
 
 kmr_err kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    struct kmr_ctl_domain *live = NULL;
 
     /* Only QEMU knows that the image has old data in place of a lost sector. */
     if (!vm->primary[0] && vm->pair->verify.lost_bytes > 0) {
@@ -92,22 +82,39 @@ kmr_err kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store)
                             vm->pair->verify.mismatch);
     }
     TRY(kmr_ctl_vm_check_data(vm));
-    TRY(kmr_ctl_backup_check_store(store));
+    struct kmr_ctl_domain *domain = NULL;
+
     if (vm->runs_here) {
-        TRY(find_scratch(op->args, NULL));
-        TRY(kmr_ctl_local_domain_read(vm->name, KMR_CTL_VIEW_FULL, &live));
+        TRY(kmr_ctl_local_domain_read(vm->name, KMR_CTL_VIEW_FULL, &domain));
+    } else {
+        domain = vm->definition->domain;
     }
-    return check_domain(vm->name, live ? live : vm->definition->domain, store);
+    if (!kmr_ctl_domain_writable(domain->disks)) {
+        return kmr_ctl_fail(-ENOENT, "%s has no writable disk", vm->name);
+    }
+    /* The user may be on another node. */
+    TRY(kmr_ctl_error_prefix(check_directories(op, store, domain->uuid),
+                             "on %s, ", vm->node));
+    kmr_ctl_plan_summarize(&op->plan, "%s is copied to %s on %s.", vm->name,
+                           store, vm->node);
+    KMR_CTL_EACH_DISK(disk, domain) {
+        if (!disk->writable && disk->kind != KMR_CTL_DISK_EMPTY) {
+            kmr_ctl_plan_note(
+                &op->plan,
+                "  %s is NOT backed up: it is read-only or removable",
+                disk->target);
+        }
+    }
+    return 0;
 }
 
 /* ---- The copy ---- */
 
 /* Returns the name of the backup to build on, or NULL to begin a chain. */
-static char *choose_parent(const char *vm, const char *store,
-                           unsigned chain_max, bool trust_chain)
+static const char *choose_parent(const char *vm, const char *store,
+                                 unsigned chain_max, bool trust_chain)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
-    g_autofree char *error = NULL;
     unsigned count = g_strv_length(names), length = 0;
 
     for (unsigned i = 0; i < count; i++) {
@@ -117,24 +124,22 @@ static char *choose_parent(const char *vm, const char *store,
         return NULL;
     }
     if (!trust_chain &&
-        CATCH(&error, kmr_ctl_backup_store_verify(store, names[count - 1])) !=
-            0) {
-        fprintf(stderr, "%s: WARNING: %s; beginning a new chain\n", vm, error);
+        kmr_ctl_backup_store_verify(store, names[count - 1]) != 0) {
+        fprintf(stderr, "%s: WARNING: %s; beginning a new chain\n", vm,
+                kmr_ctl_last_error());
         return NULL;
     }
-    return g_strdup(names[count - 1]);
+    return kmr_ctl_text("%s", names[count - 1]);
 }
 
 /* With a writable descriptor, even our exit would wait for a hung server. */
 static kmr_err create_image(const char *path, const char *name)
 {
     KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, name);
-    int handle;
 
-    if (fd < 0) {
-        return fd;
-    }
-    handle = kmr_safepath_reopen(fd, O_PATH);
+    TRY(MIN(fd, 0));
+    int handle = kmr_safepath_reopen(fd, O_PATH);
+
     return handle < 0 ? kmr_ctl_error_file("open", name, handle) : handle;
 }
 
@@ -143,10 +148,8 @@ static kmr_err copy_disk(const char *vm, struct kmr_ctl_copy_end source,
                          const char *target, const char *path,
                          const char *parent)
 {
-    g_autofree char *label = g_strdup_printf("%s: copying %s", vm, target);
-    g_autofree char *name =
-        g_strconcat(target, KMR_CTL_BACKUP_IMAGE_SUFFIX, NULL);
-    g_autofree char *file = g_build_filename(path, name, NULL);
+    const char *name = kmr_ctl_text("%s" KMR_CTL_BACKUP_IMAGE_SUFFIX, target);
+    const char *file = kmr_ctl_text("%s/%s", path, name);
     g_autofree char *below =
         parent ? g_canonicalize_filename(parent, path) : NULL;
     int fd = create_image(path, name);
@@ -166,7 +169,8 @@ static kmr_err copy_disk(const char *vm, struct kmr_ctl_copy_end source,
         source.bitmap = old_bytes == bytes ? KMR_CTL_BACKUP_JOB_BITMAP : NULL;
     }
     TRY(kmr_ctl_image_tool_create(image, bytes));
-    return kmr_ctl_disk_copy(&source, image, label);
+    return kmr_ctl_disk_copy(&source, image,
+                             kmr_ctl_text("%s: copying %s", vm, target));
 }
 
 /* Copies the UEFI variables and the disks. A stopped VM has no `socket`. */
@@ -200,11 +204,10 @@ kmr_err kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm,
                                    const char *path)
 {
     g_autofree char *xml = NULL;
-    int err =
-        kmr_ctl_program_run(KMR_ARGV("kemarictl", "check-files", "/dev/stdin"),
-                            vm->definition->xml, TOOL_TIMEOUT_MS, &xml);
 
-    return err ? err : kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_DOMAIN, xml);
+    TRY(kmr_ctl_program_run(KMR_ARGV("kemarictl", "check-files", "/dev/stdin"),
+                            vm->definition->xml, TOOL_TIMEOUT_MS, &xml));
+    return kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_DOMAIN, xml);
 }
 
 static kmr_err copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
@@ -228,23 +231,22 @@ static kmr_err copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
                : kmr_ctl_fail(-EAGAIN, "it was started meanwhile");
 }
 
-/* Fills the directory `path`. `link` is the way to the parent, or is NULL. */
-static kmr_err run_job(const char *vm, const char *scratch, const char *path,
-                       const char *link)
+static kmr_err copy_running(const struct kmr_ctl_operation *op,
+                            const char *path, const char *link)
 {
-    g_autofree char *below = link ? g_build_filename(path, link, NULL) : NULL;
+    const char *below = link ? kmr_ctl_text("%s/%s", path, link) : NULL;
+    g_autofree char *scratch = NULL;
     struct kmr_ctl_backup_job job;
-    int err;
 
+    TRY(find_scratch(op->args, &scratch));
     /* After Ctrl-Z, a drain in QEMU would wait for us to read its reply. */
     signal(SIGTSTP, SIG_IGN);
-    err = kmr_ctl_backup_job_start(vm, scratch, path, below, &job);
-    if (!err) {
-        err = copy_all(vm, job.socket, path, link);
-        kmr_ctl_backup_job_end(&job);
-    }
+    TRY(kmr_ctl_backup_job_start(op->vm.name, scratch, path, below, &job));
+    int err = copy_all(op->vm.name, job.socket, path, link);
+
+    kmr_ctl_backup_job_end(&job);
     if (err == -ECONNRESET) {
-        err = kmr_ctl_error_prefix(
+        return kmr_ctl_error_prefix(
             err,
             "the VM has moved or stopped, or the scratch directory %s is full "
             "(see --scratch): ",
@@ -253,35 +255,44 @@ static kmr_err run_job(const char *vm, const char *scratch, const char *path,
     return err;
 }
 
+static kmr_err write_backup(const struct kmr_ctl_operation *op,
+                            const char *store, const char *parent,
+                            char **ret_path)
+{
+    const char *link = parent ? kmr_ctl_text("../%s", parent) : NULL;
+    g_autofree char *path = NULL;
+
+    TRY(kmr_ctl_backup_store_begin(store, &path));
+    TRY(op->vm.runs_here ? copy_running(op, path, link)
+                         : copy_stopped(&op->vm, path, link));
+    return kmr_ctl_backup_store_commit(path,
+                                       parent ? KMR_CTL_BACKUP_INCREMENT
+                                              : KMR_CTL_BACKUP_FULL,
+                                       parent, ret_path);
+}
+
 kmr_err kmr_ctl_backup_make(const struct kmr_ctl_operation *op,
                             const char *store, unsigned chain_max,
-                            bool trust_chain, char **ret_name)
+                            bool trust_chain, const char **ret_name)
 {
-    const char *vm = op->vm.name;
-    g_autofree char *parent = choose_parent(vm, store, chain_max, trust_chain);
-    g_autofree char *link =
-        parent ? g_build_filename("..", parent, NULL) : NULL;
-    g_autofree char *path = NULL, *final = NULL, *scratch = NULL;
-    int err;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    const char *parent = choose_parent(vm->name, store, chain_max, trust_chain);
+    g_autofree char *path = NULL;
 
-    printf("%s: starting %s backup\n", vm,
+    printf("%s: starting %s backup\n", vm->name,
            parent ? "an incremental" : "a full");
-    if ((op->vm.runs_here && (err = find_scratch(op->args, &scratch))) ||
-        (err = kmr_ctl_backup_store_begin(store, &path)) ||
-        (err = op->vm.runs_here ? run_job(vm, scratch, path, link)
-                                : copy_stopped(&op->vm, path, link)) ||
-        (err = kmr_ctl_backup_store_commit(path,
-                                           parent ? KMR_CTL_BACKUP_INCREMENT
-                                                  : KMR_CTL_BACKUP_FULL,
-                                           parent, &final))) {
+    int err = write_backup(op, store, parent, &path);
+
+    if (err) {
         kmr_ctl_backup_store_clean(store);
-        if (op->vm.pair->verify.lost_bytes > 0) {
-            err =
-                kmr_ctl_error_prefix(err, "%s; ", op->vm.pair->verify.mismatch);
+        if (vm->pair->verify.lost_bytes > 0) {
+            err = kmr_ctl_error_prefix(err, "%s; ", vm->pair->verify.mismatch);
         }
-        return kmr_ctl_error_prefix(err, "%s was not backed up: ", vm);
+        return kmr_ctl_error_prefix(err,
+                                    "%s was not backed up on %s: ", vm->name,
+                                    vm->node);
     }
-    printf("%s: backed up to %s\n", vm, final);
-    *ret_name = g_path_get_basename(final);
+    printf("%s: backed up to %s on %s\n", vm->name, path, vm->node);
+    *ret_name = kmr_ctl_keep(g_path_get_basename(path), g_free);
     return 0;
 }

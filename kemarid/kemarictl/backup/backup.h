@@ -4,12 +4,11 @@
 
 /*
  * The steps of `kemarictl backup`, which the copies to a second site share.
- * They block, print their progress, and follow error.h. A `store` is as in
+ * They block, and print their progress. A `store` is as in
  * backup_store.h.
  */
 
 #include "kemarictl/run/operation.h"
-#include "kemarictl/util/error.h"
 
 /* The steps read this option of their command. */
 #define KMR_CTL_BACKUP_SCRATCH_OPTION                                         \
@@ -20,7 +19,7 @@
 /* Checks that `store` can be trusted, or that its parent exists. */
 kmr_err kmr_ctl_backup_check_store(const char *store);
 
-/* Checks that this node can back up the VM, and prints the plan. */
+/* Checks that this node can back up the VM, and summarizes the plan. */
 kmr_err kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store);
 
 /* Writes the XML of a stopped VM into the incomplete backup `path`. */
@@ -28,12 +27,12 @@ kmr_err kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm,
                                    const char *path);
 
 /*
- * Adds a backup, and gets its name to g_free(). The VM either runs on this
+ * Adds a backup, and gets its name as a scratch value. The VM either runs on this
  * node, or cannot start. A chain of `chain_max` backups is not continued. With
  * `trust_chain`, its checksums are not verified.
  */
 kmr_err kmr_ctl_backup_make(const struct kmr_ctl_operation *op,
                             const char *store, unsigned chain_max,
-                            bool trust_chain, char **ret_name);
+                            bool trust_chain, const char **ret_name);
 
 #endif

@@ -8,29 +8,33 @@
 #include "kemarictl/backup/backup_export.h"
 #include "kemarictl/backup/backup_label.h"
 #include "kemarictl/backup/backup_list.h"
-#include "kemarictl/backup/restore.h"
+#include "kemarictl/backup/backup_reach.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/command_log.h"
 #include "kemarictl/vm/forward.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/task.h"
 
 #define CHAIN_MAX 14u /* backups in a chain */
 #define KEEP_MAX 10000u
 #define FORWARDED "--forwarded" /* The VM may have moved again. */
 
 struct request {
-    guint64 keep; /* the number of chains to keep, or 0 */
-    char *target; /* the existing backup whose label changes, or NULL */
+    const char *store;
+    const char *label;  /* or NULL */
+    const char *target; /* the existing backup whose label changes, or NULL */
+    guint64 keep;       /* the number of chains to keep, or 0 */
+    bool is_shared;     /* Another node sees the store. */
 };
 
-static char *store_of(const struct kmr_ctl_operation *op)
+static const char *store_of(const struct kmr_ctl_args *args, const char *vm)
 {
-    return kmr_ctl_backup_store_path(
-        op->args->operands[op->args->operand_count - 1], op->vm.name);
+    const char *directory = args->operands[args->operand_count - 1];
+
+    return kmr_ctl_keep(kmr_ctl_backup_store_path(directory, vm), g_free);
 }
 
 /* ---- The options ---- */
@@ -83,17 +87,21 @@ static kmr_err check_options(const struct kmr_ctl_args *args)
 
 /* ---- The operation ---- */
 
+static bool is_at_other_site(const struct kmr_ctl_vm *vm)
+{
+    return vm->has_site && !kmr_ctl_site_record_is_primary(&vm->site);
+}
+
 /* A VM that is between two hosts is selected too, so that a node reports it. */
 static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
                     const struct kmr_ctl_vm *vm)
 {
     const char *node = kmr_ctl_vm_data_node(vm);
+    bool is_wanted_here = kmr_ctl_pacemaker_target_of(&vm->cluster, vm->pair) !=
+                              KMR_CTL_TARGET_NONE &&
+                          !is_at_other_site(vm);
 
-    if (kmr_throwaway_is(vm->name) ||
-        (!vm->primary[0] &&
-         (kmr_ctl_pacemaker_target_of(&vm->cluster, vm->pair) ==
-              KMR_CTL_TARGET_NONE ||
-          (vm->has_site && !kmr_ctl_site_record_is_primary(&vm->site))))) {
+    if (kmr_throwaway_is(vm->name) || (!vm->primary[0] && !is_wanted_here)) {
         return false;
     }
     return node ? strcmp(node, vm->node) == 0
@@ -109,6 +117,8 @@ static kmr_err parse(struct kmr_ctl_operation *op)
                                             &request->keep, NULL)) {
         return kmr_ctl_fail(-EINVAL, "--keep must be 1 to %u", KEEP_MAX);
     }
+    request->store = store_of(op->args, op->vm.name);
+    request->label = kmr_ctl_command_value(op->args, "--label");
     return 0;
 }
 
@@ -121,186 +131,192 @@ static kmr_err check_stopped(struct kmr_ctl_operation *op)
     if (vm->unfinished.kind == KMR_CTL_UNFINISHED_DEVICE) {
         return kmr_ctl_operation_refuse(op);
     }
-    if (vm->has_site && !kmr_ctl_site_record_is_primary(&vm->site)) {
+    if (is_at_other_site(vm)) {
         return kmr_ctl_fail(-ESTALE,
                             "the other site has the newest data of %s; "
                             "back it up there",
                             vm->name);
     }
-    return vm->resource.enabled || vm->resource.active
-               ? kmr_ctl_fail(-EBUSY,
-                              "%s is neither running nor disabled; see: "
-                              "kemarictl status %s",
-                              vm->name, vm->name)
-               : 0;
+    if (vm->resource.enabled || vm->resource.active) {
+        return kmr_ctl_fail(-EBUSY,
+                            "%s is neither running nor disabled; see: "
+                            "kemarictl status %s",
+                            vm->name, vm->name);
+    }
+    return 0;
 }
 
-static kmr_err check_relabel(struct kmr_ctl_operation *op, const char *store)
+static kmr_err check_relabel(struct kmr_ctl_operation *op)
 {
-    const char *label = kmr_ctl_command_value(op->args, "--label");
     struct request *request = op->state;
-    g_autofree char *old = NULL;
+    const char *store = request->store, *label = request->label;
 
     TRY(kmr_ctl_backup_check_store(store));
     TRY(kmr_ctl_backup_label_resolve(
         store, kmr_ctl_command_value(op->args, label ? "--from" : "--unlabel"),
         &request->target));
     if (label) {
-        TRY(kmr_ctl_backup_label_check_free(store, label, request->target));
+        kmr_ctl_plan_summarize(&op->plan, "%s gets the label '%s'.",
+                               request->target, label);
+        return kmr_ctl_backup_label_check_free(store, label, request->target);
     }
-    if (label) {
-        printf("Plan: %s gets the label '%s'.\n", request->target, label);
-        return 0;
-    }
-    if (!(old = kmr_ctl_backup_store_label(store, request->target))) {
-        return kmr_ctl_fail(-ENOENT, "%s has no label", request->target);
-    }
-    printf("Plan: %s loses its label, so that --keep can remove it.\n",
-           request->target);
-    return 0;
+    g_autofree char *old = kmr_ctl_backup_store_label(store, request->target);
+
+    kmr_ctl_plan_summarize(&op->plan,
+                           "%s loses its label, so that --keep can remove it.",
+                           request->target);
+    return old ? 0 : kmr_ctl_fail(-ENOENT, "%s has no label", request->target);
 }
 
-/* An undo point has the only copy of the writes that its restore replaced. */
-static void preview_pruning(const char *store, unsigned keep)
+static void plan_pruning(struct kmr_ctl_operation *op)
 {
-    g_auto(GStrv) names = kmr_ctl_backup_store_list_expiring(store, keep);
+    struct request *request = op->state;
+    unsigned keep = (unsigned)request->keep;
 
-    printf("Then all chains but the newest %u are removed, except what a label "
-           "or a newer undo point needs.\n",
-           keep);
-    for (char **name = names; *name; name++) {
-        if (kmr_ctl_backup_store_kind(*name) == KMR_CTL_BACKUP_UNDO) {
-            printf("  the undo point %s may be removed\n", *name);
+    if (op->vm.unfinished.kind == KMR_CTL_UNFINISHED_RESTORE) {
+        kmr_ctl_plan_note(
+            &op->plan,
+            "No chain is removed, because the unfinished restore may need it.");
+        request->keep = 0;
+        return;
+    }
+    g_auto(GStrv) names =
+        kmr_ctl_backup_store_list_expiring(request->store, keep);
+
+    kmr_ctl_plan_note(
+        &op->plan,
+        "Then all chains but the newest %u are removed, except what a label "
+        "or a newer undo point needs.",
+        keep);
+    /* An undo point has the only copy of the writes that its restore replaced. */
+    KMR_INFO_EACH(name, names) {
+        if (kmr_ctl_backup_store_kind(name) == KMR_CTL_BACKUP_UNDO) {
+            kmr_ctl_plan_note(&op->plan, "  the undo point %s may be removed",
+                              name);
         }
     }
 }
 
 static kmr_err check(struct kmr_ctl_operation *op)
 {
-    const char *keep = kmr_ctl_command_value(op->args, "--keep");
-    const char *label = kmr_ctl_command_value(op->args, "--label");
-    g_autofree char *store = store_of(op);
     struct request *request = op->state;
-    int err;
 
     if (changes_label(op->args)) {
-        return check_relabel(op, store);
+        return check_relabel(op);
     }
-    err = op->vm.unfinished.enforced ? kmr_ctl_operation_refuse(op)
-          : op->vm.primary[0]        ? 0
-                                     : check_stopped(op);
-    err = err ? err : kmr_ctl_backup_check(op, store);
-    if (!err && label) {
-        err = kmr_ctl_backup_label_check_free(store, label, NULL);
+    if (op->vm.unfinished.enforced) {
+        return kmr_ctl_operation_refuse(op);
     }
-    if (!err && keep && op->vm.unfinished.kind == KMR_CTL_UNFINISHED_RESTORE) {
-        puts(
-            "No chain is removed, because the unfinished restore may need it.");
-        request->keep = 0;
-    } else if (!err && keep) {
-        preview_pruning(store, (unsigned)request->keep);
+    if (!op->vm.primary[0]) {
+        TRY(check_stopped(op));
     }
-    return err;
+    TRY(kmr_ctl_backup_check(op, request->store));
+    if (request->label) {
+        TRY(kmr_ctl_backup_label_check_free(request->store, request->label,
+                                            NULL));
+    }
+    TRY(kmr_ctl_backup_reach_plan(op, request->store, &request->is_shared));
+    /* The resource gets a note of the backup's time. */
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_CONFIGURE, .vm = op->vm.name);
+    if (request->keep) {
+        plan_pruning(op);
+    }
+    return 0;
 }
 
 static kmr_err run(struct kmr_ctl_operation *op)
 {
     unsigned chain_max =
         kmr_ctl_command_flag(op->args, "--full") ? 1 : CHAIN_MAX;
-    g_autofree char *store = store_of(op), *name = NULL;
-    const char *label = kmr_ctl_command_value(op->args, "--label");
     const struct request *request = op->state;
+    const char *store = request->store, *name = NULL;
 
     if (request->target) {
-        return kmr_ctl_backup_label_set(store, request->target, label);
+        return kmr_ctl_backup_label_set(store, request->target, request->label);
     }
     TRY(kmr_ctl_backup_make(op, store, chain_max, false, &name));
-    if (label) {
-        TRY(kmr_ctl_backup_label_set(store, name, label));
+    if (request->label) {
+        TRY(kmr_ctl_backup_label_set(store, name, request->label));
     }
+    struct kmr_ctl_last_backup last = {
+        .began = kmr_ctl_backup_store_time(store, name),
+        .node = request->is_shared ? NULL : op->vm.node,
+    };
+
     TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_last_backup_set,
-                               op->vm.name,
-                               kmr_ctl_backup_store_time(store, name)));
+                               op->vm.name, &last));
     return request->keep
                ? kmr_ctl_backup_store_prune(store, (unsigned)request->keep)
                : 0;
 }
 
-static void clear(void *state)
-{
-    g_free(((struct request *)state)->target);
-}
-
 /* ---- The command ---- */
 
 /* Returns the node that has to make the backup, or NULL for this one. */
-static char *other_node(const char *name)
+static const char *other_node(const char *name)
 {
     KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
-    const struct kmr_ctl_replica *own;
-    const char *node;
 
     /* In each of these cases, the operation says what to do. */
-    if (QUIETLY(kmr_ctl_vm_refresh(&vm)) != 0) {
+    if (QUIETLY(kmr_ctl_vm_refresh(&vm)) != 0 || vm.runs_here) {
         return NULL;
     }
-    node = kmr_ctl_vm_data_node(&vm);
-    own = kmr_ctl_vm_replica(&vm, vm.node);
-    return vm.runs_here ||
-                   (!vm.primary[0] && own && own->current && own->intact)
-               ? NULL
-               : g_strdup(node);
+    const struct kmr_ctl_replica *own = kmr_ctl_vm_replica(&vm, vm.node);
+
+    if (!vm.primary[0] && own && own->current && own->intact) {
+        return NULL;
+    }
+    return kmr_ctl_keep(g_strdup(kmr_ctl_vm_data_node(&vm)), g_free);
 }
 
 /* The other node has another working directory. */
+static const char *absolute(const char *path)
+{
+    return kmr_ctl_keep(g_canonicalize_filename(path, NULL), g_free);
+}
+
 static int forward(const struct kmr_ctl_args *args, const char *node)
 {
-    g_autoptr(GPtrArray) words = g_ptr_array_new_with_free_func(g_free);
     const char *scratch = kmr_ctl_command_value(args, "--scratch");
+    const char **words = NULL;
 
-    g_ptr_array_add(words, g_strdup(args->operands[0]));
-    g_ptr_array_add(words, g_canonicalize_filename(args->operands[1], NULL));
-    g_ptr_array_add(words, g_strdup(FORWARDED));
+    KMR_CTL_APPEND(words, args->operands[0]);
+    KMR_CTL_APPEND(words, absolute(args->operands[1]));
+    KMR_CTL_APPEND(words, FORWARDED);
     if (scratch) {
         /* The first of two equal options counts. */
-        g_ptr_array_add(words, g_strdup("--scratch"));
-        g_ptr_array_add(words, g_canonicalize_filename(scratch, NULL));
+        KMR_CTL_APPEND(words, kmr_ctl_text("--scratch=%s", absolute(scratch)));
     }
     for (int i = 0; args->options[i]; i++) {
-        g_ptr_array_add(words, g_strdup(args->options[i]));
+        KMR_CTL_APPEND(words, args->options[i]);
     }
-    g_ptr_array_add(words, NULL);
     printf("%s: the backup runs on %s, and goes on if this command ends\n",
            args->operands[0], node);
-    return kmr_ctl_forward_backup(node, (const char *const *)words->pdata);
+    return kmr_ctl_forward_backup(node, words);
 }
 
 /* These need neither the cluster nor the VM, which may be lost. */
-static int read_store(const struct kmr_ctl_args *args)
+static kmr_err read_store(const struct kmr_ctl_args *args, int *ret_status)
 {
     const char *command = kmr_ctl_command_value(args, "--run");
-    g_autofree char *store =
-        kmr_ctl_backup_store_path(args->operands[1], args->operands[0]);
-    g_autofree char *name = NULL;
-    int status = KMR_CTL_SUCCESS;
+    const char *store = store_of(args, args->operands[0]), *name = NULL;
 
     if (!command) {
-        return kmr_ctl_error_report(
-            kmr_ctl_backup_list(args->operands[0], store, args->format));
+        return kmr_ctl_backup_list(args->operands[0], store, args->format);
     }
-    TRY(kmr_ctl_error_report(kmr_ctl_restore_choose(args, store, &name)));
-    TRY(kmr_ctl_error_report(
-        kmr_ctl_backup_export(store, name, command, &status)));
-    return status;
+    TRY(kmr_ctl_backup_label_choose(args, store, &name));
+    return kmr_ctl_backup_export(store, name, command, ret_status);
 }
 
 static int backup_main(const struct kmr_ctl_args *args)
 {
-    g_autofree char *node = NULL;
+    const char *node = NULL;
+    int status = KMR_CTL_SUCCESS;
 
     TRY(kmr_ctl_error_usage(check_options(args)));
     if (has(args, "--list") || has(args, "--run")) {
-        return read_store(args);
+        TRY(kmr_ctl_error_report(read_store(args, &status)));
+        return status;
     }
     if (!has(args, "--all") && !has(args, FORWARDED) && !changes_label(args)) {
         node = other_node(args->operands[0]);
@@ -312,6 +328,8 @@ static const struct kmr_ctl_option options[] = {
     { "--all", NULL, "Back up this node's share of all VMs", false },
     { "--full", NULL, "Begin a new chain with a full backup", false },
     { "--keep", "COUNT", "Then remove all but the newest COUNT chains", false },
+    { KMR_CTL_BACKUP_LOCAL, NULL, "Accept a directory that no other host sees",
+      false },
     KMR_CTL_BACKUP_SCRATCH_OPTION,
     { "--label", "TEXT", "Name the backup, and protect it from --keep", false },
     { "--unlabel", "TEXT", "Only remove this label", false },
@@ -319,6 +337,7 @@ static const struct kmr_ctl_option options[] = {
     { "--run", "COMMAND", "Only let COMMAND read a backup's disks", false },
     { "--from", "BACKUP", "Apply --label or --run to this backup", false },
     { FORWARDED, NULL, NULL, false },
+    { KMR_CTL_FORWARDED_BY, "TEXT", NULL, false },
     { 0 },
 };
 
@@ -332,10 +351,10 @@ KMR_CTL_COMMAND(backup) = {
     .main = backup_main,
     .waits_for = "site", /* Its timer must not make a nightly backup fail. */
     .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
+    .declares = true,
     .state_size = sizeof(struct request),
     .selects = selects,
     .parse = parse,
     .check = check,
     .run = run,
-    .clear = clear,
 };

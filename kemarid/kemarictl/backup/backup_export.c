@@ -14,11 +14,11 @@
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/sandbox.h"
 #include "kemarictl/util/command.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/task.h"
 
 #define DIRECTORY "/tmp"
 #define SIZE "size=1g" /* The guests need the memory. */
@@ -27,38 +27,35 @@
 #define POLL_MS 20u
 
 struct disk {
-    char *target;
+    const char *target;
     struct kmr_ctl_chain *chain;
 };
 
-static void clear_disk(void *data)
+static void free_chain(void *data)
 {
-    struct disk *disk = data;
+    struct kmr_ctl_chain *chain = data;
 
-    kmr_ctl_chain_cleanup(&disk->chain);
-    g_free(disk->target);
+    kmr_ctl_chain_cleanup(&chain);
 }
 
-static kmr_err open_disks(const char *path, GArray *disks)
+static kmr_err open_disks(const char *path, struct disk ***disks)
 {
     g_auto(GStrv) files = kmr_ctl_root_dir_list(path);
-    int err = kmr_ctl_root_dir_check(path, NULL);
 
-    for (char **file = files; !err && *file; file++) {
-        if (g_str_has_suffix(*file, KMR_CTL_BACKUP_IMAGE_SUFFIX)) {
-            struct disk disk = {
-                .target =
-                    g_strndup(*file, strlen(*file) -
-                                         strlen(KMR_CTL_BACKUP_IMAGE_SUFFIX)),
-            };
-            uint64_t bytes;
-
-            err = kmr_ctl_backup_store_chain(path, disk.target, &disk.chain,
-                                             &bytes);
-            g_array_append_val(disks, disk);
+    TRY(kmr_ctl_root_dir_check(path, NULL));
+    KMR_INFO_EACH(file, files) {
+        if (!g_str_has_suffix(file, KMR_CTL_BACKUP_IMAGE_SUFFIX)) {
+            continue;
         }
+        int length = (int)(strlen(file) - strlen(KMR_CTL_BACKUP_IMAGE_SUFFIX));
+        struct disk disk = { .target = kmr_ctl_text("%.*s", length, file) };
+        uint64_t bytes;
+
+        TRY(kmr_ctl_backup_store_chain(path, disk.target, &disk.chain, &bytes));
+        kmr_ctl_keep(disk.chain, free_chain);
+        KMR_CTL_APPEND_COPY(*disks, disk);
     }
-    return err;
+    return 0;
 }
 
 /* Without a controlling terminal, a child cannot type into root's shell. */
@@ -137,28 +134,22 @@ static kmr_err run(const char *command, int *ret_status)
 kmr_err kmr_ctl_backup_export(const char *store, const char *name,
                               const char *command, int *ret_status)
 {
-    g_autofree char *path = g_build_filename(store, name, NULL);
     g_autofree char *nbdfuse = g_find_program_in_path("nbdfuse");
-    g_autoptr(GArray) disks = g_array_new(false, false, sizeof(struct disk));
-    int err = 0;
+    struct disk **disks = NULL;
 
     if (!nbdfuse) {
         return kmr_ctl_fail(-ENOENT, "--run needs nbdfuse; install the package "
                                      "libnbd-bin or nbdfuse");
     }
     /* The mount may hide the store, so its images are opened first. */
-    g_array_set_clear_func(disks, clear_disk);
-    TRY(open_disks(path, disks));
+    TRY(open_disks(kmr_ctl_text("%s/%s", store, name), &disks));
     if (unshare(CLONE_NEWNS) != 0 ||
         mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0 ||
         mount("tmpfs", DIRECTORY, "tmpfs", MS_NOSUID | MS_NODEV, SIZE) != 0) {
         return kmr_ctl_error_file("mount a private", DIRECTORY, -errno);
     }
-    for (unsigned i = 0; !err && i < disks->len; i++) {
-        err = show_disk(&g_array_index(disks, struct disk, i));
-    }
-    if (err) {
-        return err;
+    KMR_INFO_EACH(disk, disks) {
+        TRY(show_disk(disk));
     }
     return run(command, ret_status);
 }

@@ -1,12 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/*
- * Starts and ends libvirt's backup job; see backup_job.h.
- *
- * In this file, a checkpoint is libvirt's name for a set of dirty bitmaps. Each
- * backup creates one with a unique name, so no other backup can mistake it for
- * its own. libvirt knows it only while a job runs: a failover would lose that
- * metadata anyway, and virtnbdbackup refuses other programs' checkpoints.
- */
+/* Starts and ends libvirt's backup job; see backup_job.h. */
 #include "kemarictl/backup/backup_job.h"
 
 #include <errno.h>
@@ -17,22 +10,21 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "common/file.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/streamkey.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/backup/backup_checkpoint.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/util/command.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/free_space.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/domain.h"
 #include "storage/image.h"
@@ -42,15 +34,12 @@
 #define BEGIN_TIMEOUT_MS 600000u
 #define END_TIMEOUT_MS 60000u
 #define POLL_MS 100
-#define CHECKPOINT_PREFIX "kemari-"
 /* This is no longer than libvirt's monitor.sock, and so fits beside it. */
 #define SOCKET_NAME "kemari.sock"
-/* Older bitmaps serve other backup directories, or precede failed backups. */
-#define BITMAPS_KEPT 4u
 
 struct job {
     const char *vm, *scratch, *path, *parent;
-    struct kmr_domxml *dom; /* the live XML */
+    struct kmr_ctl_domain *domain; /* as it runs */
     char socket[128];
     GPtrArray *own_scratch; /* the files that libvirt will not delete */
 };
@@ -82,70 +71,6 @@ static void abort_own_job(const char *vm)
     }
 }
 
-/* Deletes libvirt's metadata of the checkpoints, and keeps their bitmaps. */
-static void forget_checkpoints(const char *vm)
-{
-    g_autofree char *out = NULL;
-    g_auto(GStrv) names = NULL;
-
-    QUIETLY(virsh(KMR_ARGV("checkpoint-list", vm, "--name"), &out));
-    names = g_strsplit(out ? out : "", "\n", 0);
-    for (char **name = names; *name; name++) {
-        if (g_str_has_prefix(*name, CHECKPOINT_PREFIX)) {
-            QUIETLY(
-                virsh(KMR_ARGV("checkpoint-delete", vm, *name, "--metadata"),
-                      NULL));
-        }
-    }
-}
-
-/* The names of the bitmaps sort by their time. */
-static bool is_expired(const char *name, const json_t *bitmaps)
-{
-    const json_t *bitmap;
-    unsigned newer = 0;
-    size_t i;
-
-    json_array_foreach(bitmaps, i, bitmap) {
-        const char *other = kmr_ctl_json_str(bitmap, "name");
-
-        newer += g_str_has_prefix(other, CHECKPOINT_PREFIX) &&
-                 strcmp(other, name) > 0;
-    }
-    return g_str_has_prefix(name, CHECKPOINT_PREFIX) && newer >= BITMAPS_KEPT;
-}
-
-/* Only QEMU can list the bitmaps that libvirt has forgotten. */
-static void remove_old_bitmaps(const char *vm)
-{
-    g_autofree char *out = NULL;
-    json_auto_t *reply = NULL;
-    const json_t *node, *bitmap;
-    size_t i, k;
-
-    QUIETLY(
-        virsh(KMR_ARGV("qemu-monitor-command", vm, "query-named-block-nodes"),
-              &out));
-    reply = json_loads(out ? out : "", 0, NULL);
-    json_array_foreach(json_object_get(reply, "return"), i, node) {
-        const json_t *bitmaps = json_object_get(node, "dirty-bitmaps");
-
-        json_array_foreach(bitmaps, k, bitmap) {
-            const char *name = kmr_ctl_json_str(bitmap, "name");
-            json_auto_t *arguments =
-                json_pack("{s:s, s:s}", "node",
-                          kmr_ctl_json_str(node, "node-name"), "name", name);
-            g_autofree char *text = json_dumps(arguments, 0);
-
-            if (is_expired(name, bitmaps)) {
-                QUIETLY(virsh(KMR_ARGV("qemu-monitor-command", vm,
-                                       "block-dirty-bitmap-remove", text),
-                              NULL));
-            }
-        }
-    }
-}
-
 /* Waits for the process of an earlier backup, and finishes its work. */
 static kmr_err clear_earlier_job(const char *vm)
 {
@@ -168,7 +93,7 @@ static kmr_err clear_earlier_job(const char *vm)
             "died, run: virsh domjobabort %s",
             vm, kmr_ctl_domain_word(vm));
     }
-    forget_checkpoints(vm);
+    kmr_ctl_backup_checkpoint_forget(vm);
     return 0;
 }
 
@@ -181,18 +106,19 @@ static kmr_err read_domain(struct job *job)
     const struct kmr_domxml_pair role = { .role = KMR_DOMXML_PLAIN,
                                           .replicated = true };
     g_autofree char *xml = NULL, *plain = NULL;
-    int err = 0;
 
     TRY(virsh(KMR_ARGV("dumpxml", job->vm), &xml));
-    if ((err = kmr_domxml_read_text(xml, strlen(xml), job->vm, &job->dom,
-                                    NULL)) ||
-        (err = kmr_domxml_derive(job->dom, NULL, &role, &plain))) {
+    TRY(kmr_ctl_domain_parse(xml, job->vm, &job->domain));
+    int err = kmr_domxml_derive(job->domain->dom, NULL, &role, &plain);
+
+    if (err) {
         return kmr_ctl_fail(err, "cannot use the XML of %s: %s", job->vm,
                             strerror(-err));
     }
     /* libvirt's AppArmor profile lets QEMU create sockets beside its key. */
-    if ((err = kmr_streamkey_find_dir(NULL, job->vm, job->socket,
-                                      sizeof(job->socket)))) {
+    err =
+        kmr_streamkey_find_dir(NULL, job->vm, job->socket, sizeof(job->socket));
+    if (err) {
         return kmr_ctl_fail(err, "cannot find libvirt's directory of %s: %s",
                             job->vm, strerror(-err));
     }
@@ -200,46 +126,28 @@ static kmr_err read_domain(struct job *job)
     return kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_DOMAIN, plain);
 }
 
-/* Returns the parent's checkpoint if QEMU has all its bitmaps, or else NULL. */
-static xmlDoc *redefine_parent(const struct job *job)
+static const char *scratch_path(const struct job *job, const char *target)
 {
-    g_autofree char *xml =
-        job->parent ? QUIETLY(kmr_ctl_root_dir_read(job->parent,
-                                                    KMR_CTL_BACKUP_CHECKPOINT))
-                    : NULL;
-
-    if (!xml ||
-        QUIETLY(kmr_ctl_program_virsh(KMR_ARGV("checkpoint-create", job->vm,
-                                               "/dev/stdin", "--redefine",
-                                               "--redefine-validate"),
-                                      xml, VIRSH_TIMEOUT_MS, NULL)) != 0) {
-        return NULL;
-    }
-    return kmr_xml_parse(xml, strlen(xml));
-}
-
-static char *scratch_path(const struct job *job, const char *target)
-{
-    return g_strdup_printf("%s/%s.%s.kemari-scratch", job->scratch, job->vm,
-                           target);
+    return kmr_ctl_text("%s/%s.%s.kemari-scratch", job->scratch, job->vm,
+                        target);
 }
 
 /* Without dynamic_ownership, QEMU cannot open a file that libvirt creates. */
 static kmr_err create_scratch(const struct job *job, const char *target)
 {
-    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
-    g_autofree char *path = scratch_path(job, target), *sizes = NULL;
-    int err = virsh(KMR_ARGV("domblkinfo", job->vm, target), &sizes);
-    int fd;
+    const char *path = scratch_path(job, target);
+    g_autofree char *sizes = NULL;
 
-    if (err) {
-        return err;
-    }
+    TRY(virsh(KMR_ARGV("domblkinfo", job->vm, target), &sizes));
     g_ptr_array_add(job->own_scratch, g_strdup(path));
-    if ((fd = kmr_image_create_file(AT_FDCWD, path)) < 0) {
+    int fd = kmr_image_create_file(AT_FDCWD, path);
+
+    if (fd < 0) {
         return kmr_ctl_error_file("create", path, -errno);
     }
-    image = kmr_ctl_chain_new(fd, path, "qcow2");
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image =
+        kmr_ctl_chain_new(fd, path, "qcow2");
+
     /* The first number is the capacity. */
     return kmr_ctl_image_tool_create(
         image,
@@ -256,15 +164,14 @@ static void delete_scratch(void *path)
 static void add_disk(GString *xml, const struct job *job, const char *target,
                      const xmlNode *parent)
 {
-    g_autofree char *query = g_strdup_printf("disks/disk[@name='%s']", target);
-    g_autofree char *since = kmr_xml_text(kmr_xml_child(parent, "name"));
-    g_autofree char *scratch = scratch_path(job, target);
+    const char *since = kmr_ctl_backup_checkpoint_of(parent, target);
+    const char *scratch = scratch_path(job, target);
     g_autofree char *escaped = g_markup_escape_text(scratch, -1);
 
     /* A crash of the host leaves this file behind. */
     kmr_ctl_root_dir_remove(job->scratch, basename(scratch));
     g_string_append_printf(xml, "<disk name='%s' type='file'", target);
-    if (since && kmr_xml_find(parent, query)) {
+    if (since) {
         g_string_append_printf(xml,
                                " backupmode='incremental' incremental='%s' "
                                "exportbitmap='" KMR_CTL_BACKUP_JOB_BITMAP "'",
@@ -288,8 +195,7 @@ static bool is_frozen(const char *vm)
 static kmr_err begin_frozen(const struct job *job, const char *xml,
                             const char *checkpoint)
 {
-    bool agent = kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(job->dom)),
-                              KMR_DOMXML_AGENT_CONNECTED);
+    bool agent = kmr_xml_find(job->domain->root, KMR_DOMXML_AGENT_CONNECTED);
     g_autofree char *freeze_error = NULL, *thaw_error = NULL;
     bool frozen =
         agent && CATCH(&freeze_error,
@@ -319,63 +225,36 @@ static kmr_err begin_frozen(const struct job *job, const char *xml,
     return err;
 }
 
-/* Writes the checkpoint's XML to the backup, and to the file `copy`. */
-static kmr_err save_checkpoint(const struct job *job, const char *disks,
-                               int copy)
-{
-    g_autofree char *xml =
-        g_strdup_printf("<domaincheckpoint>\n"
-                        "  <name>" CHECKPOINT_PREFIX "%lld-%08x</name>\n"
-                        "  <creationTime>%lld</creationTime>\n"
-                        "  <disks>\n%s  </disks>\n"
-                        "</domaincheckpoint>\n",
-                        (long long)g_get_real_time(), g_random_int(),
-                        (long long)time(NULL), disks);
-
-    if (dprintf(copy, "%s", xml) < 0) {
-        return kmr_ctl_error_file("copy", KMR_CTL_BACKUP_CHECKPOINT, -errno);
-    }
-    return kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_CHECKPOINT, xml);
-}
-
 static kmr_err begin(const struct job *job)
 {
     /* A frozen guest must not wait for the backup's file server. */
     KMR_CTL_FD_AUTO int copy = memfd_create("checkpoint", MFD_CLOEXEC);
-    g_autofree char *checkpoint =
-        g_strdup_printf("/proc/%d/fd/%d", getpid(), copy);
     /* The path has the beginning of the domain's name. */
     g_autofree char *socket = g_markup_escape_text(job->socket, -1);
     g_autoptr(GString) xml = g_string_new("<domainbackup mode='pull'>");
-    g_autoptr(GString) tracked = g_string_new("");
-    g_autoptr(xmlDoc) parent = redefine_parent(job);
-    int err;
+    g_autoptr(xmlDoc) parent =
+        kmr_ctl_backup_checkpoint_redefine(job->vm, job->parent);
+    const char *checkpoint = kmr_ctl_backup_checkpoint_new(job->domain);
 
     g_string_append_printf(xml, "<server transport='unix' socket='%s'/><disks>",
                            socket);
-    for (const xmlNode *disk = kmr_domxml_next_writable(job->dom, NULL); disk;
-         disk = kmr_domxml_next_writable(job->dom, disk)) {
-        char target[64];
-
-        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
-                     sizeof(target));
-        add_disk(xml, job, target, xmlDocGetRootElement(parent));
-        if (kmr_image_ownership() == KMR_IMAGE_OWNER_STATIC &&
-            (err = create_scratch(job, target))) {
-            return err;
-        }
-        /* libvirt creates bitmaps only for this format. */
-        if (kmr_xml_prop_is(kmr_xml_child(disk, "driver"), "type", "qcow2")) {
-            g_string_append_printf(
-                tracked, "    <disk name='%s' checkpoint='bitmap'/>\n", target);
+    KMR_CTL_EACH_WRITABLE(disk, job->domain) {
+        add_disk(xml, job, disk->target, xmlDocGetRootElement(parent));
+        if (kmr_image_ownership() == KMR_IMAGE_OWNER_STATIC) {
+            TRY(create_scratch(job, disk->target));
         }
     }
     g_string_append(xml, "</disks></domainbackup>");
-    if (tracked->len == 0) {
+    if (!checkpoint) {
         return begin_frozen(job, xml->str, NULL);
     }
-    TRY(save_checkpoint(job, tracked->str, copy));
-    return begin_frozen(job, xml->str, checkpoint);
+    if (dprintf(copy, "%s", checkpoint) < 0) {
+        return kmr_ctl_error_file("copy", KMR_CTL_BACKUP_CHECKPOINT, -errno);
+    }
+    TRY(kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_CHECKPOINT,
+                               checkpoint));
+    return begin_frozen(job, xml->str,
+                        kmr_ctl_text("/proc/%d/fd/%d", getpid(), copy));
 }
 
 /* Returns when the input ends, or when the scratch files must stop growing. */
@@ -415,9 +294,8 @@ static int backup_job_main(const struct kmr_ctl_args *args)
 
     abort_own_job(job.vm);
     g_ptr_array_unref(job.own_scratch);
-    forget_checkpoints(job.vm);
-    remove_old_bitmaps(job.vm);
-    kmr_domxml_free(job.dom);
+    kmr_ctl_backup_checkpoint_forget(job.vm);
+    kmr_ctl_backup_checkpoint_prune(job.vm);
     return status;
 }
 

@@ -27,7 +27,7 @@ struct kmr_ctl_backup_job {
  * Starts the job for the backup in the directory `path`, and writes its XML
  * files there (backup_store.h). `parent` is the previous backup's directory, or
  * NULL. Data that the guest overwrites meanwhile is kept in the directory
- * `scratch`. Returns 0, or -errno and a message to g_free().
+ * `scratch`.
  */
 kmr_err kmr_ctl_backup_job_start(const char *vm, const char *scratch,
                                  const char *path, const char *parent,

@@ -3,13 +3,12 @@
 #include "kemarictl/backup/backup_label.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/scratch.h"
 
 #define LABEL_MAX_BYTES 128u
 
@@ -33,7 +32,7 @@ kmr_err kmr_ctl_backup_label_check_text(const char *text)
 }
 
 /* Returns the name of the newest backup with this label, or NULL. */
-static char *find(const char *store, const char *text)
+static const char *find(const char *store, const char *text)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
 
@@ -41,7 +40,7 @@ static char *find(const char *store, const char *text)
         g_autofree char *label = kmr_ctl_backup_store_label(store, names[i]);
 
         if (g_strcmp0(label, text) == 0) {
-            return g_strdup(names[i]);
+            return kmr_ctl_text("%s", names[i]);
         }
     }
     return NULL;
@@ -50,7 +49,7 @@ static char *find(const char *store, const char *text)
 kmr_err kmr_ctl_backup_label_check_free(const char *store, const char *text,
                                         const char *name)
 {
-    g_autofree char *owner = find(store, text);
+    const char *owner = find(store, text);
 
     return !owner || g_strcmp0(owner, name) == 0
                ? 0
@@ -61,10 +60,10 @@ kmr_err kmr_ctl_backup_label_check_free(const char *store, const char *text,
 }
 
 kmr_err kmr_ctl_backup_label_resolve(const char *store, const char *text,
-                                     char **ret_name)
+                                     const char **ret_name)
 {
-    char *name = kmr_ctl_backup_store_has(store, text) ? g_strdup(text)
-                                                       : find(store, text);
+    const char *name =
+        kmr_ctl_backup_store_has(store, text) ? text : find(store, text);
 
     if (!name) {
         return kmr_ctl_fail(-ENOENT,
@@ -76,15 +75,43 @@ kmr_err kmr_ctl_backup_label_resolve(const char *store, const char *text,
     return 0;
 }
 
+kmr_err kmr_ctl_backup_label_choose(const struct kmr_ctl_args *args,
+                                    const char *store, const char **ret_name)
+{
+    const char *from = kmr_ctl_command_value(args, "--from");
+
+    kmr_ctl_backup_store_watch(store);
+    TRY(kmr_ctl_root_dir_check(store, NULL));
+    if (from) {
+        return kmr_ctl_backup_label_resolve(store, from, ret_name);
+    }
+    *ret_name = kmr_ctl_keep(kmr_ctl_backup_store_newest(store), g_free);
+    return *ret_name ? 0 : kmr_ctl_fail(-ENOENT, "%s has no backup", store);
+}
+
+kmr_err kmr_ctl_backup_label_verify(const char *store, const char *name)
+{
+    if (!kmr_ctl_backup_store_has(store, name)) {
+        return kmr_ctl_fail(-ENOENT,
+                            "there is no backup %s; for the names, run: ls %s",
+                            name, store);
+    }
+    int err = kmr_ctl_backup_store_verify(store, name);
+
+    return err ? kmr_ctl_fail(err, "%s; choose another backup with --from",
+                              kmr_ctl_last_error())
+               : 0;
+}
+
 kmr_err kmr_ctl_backup_label_set(const char *store, const char *name,
                                  const char *text)
 {
-    g_autofree char *path = g_build_filename(store, name, NULL);
-    g_autofree char *file = g_build_filename(path, KMR_CTL_BACKUP_LABEL, NULL);
-    g_autofree char *line = text ? g_strconcat(text, "\n", NULL) : NULL;
+    const char *path = kmr_ctl_text("%s/%s", store, name);
+    const char *file = kmr_ctl_text("%s/" KMR_CTL_BACKUP_LABEL, path);
 
     if (text) {
-        return kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_LABEL, line);
+        return kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_LABEL,
+                                      kmr_ctl_text("%s\n", text));
     }
     kmr_ctl_root_dir_remove(path, KMR_CTL_BACKUP_LABEL);
     return access(file, F_OK) == 0

@@ -7,21 +7,21 @@
 
 #include "kemarictl/backup/backup.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/timestamp.h"
 
 #define ROW "%-21s  %-14s  %10s%s%s\n"
 
 static json_int_t bytes_of(const char *store, const char *name)
 {
-    g_autofree char *path = g_build_filename(store, name, NULL);
-    g_auto(GStrv) files = kmr_ctl_root_dir_list(path);
+    g_auto(GStrv) files =
+        kmr_ctl_root_dir_list(kmr_ctl_text("%s/%s", store, name));
     json_int_t bytes = 0;
 
-    for (char **file = files; *file; file++) {
-        g_autofree char *each = g_build_filename(path, *file, NULL);
+    KMR_INFO_EACH(file, files) {
+        const char *each = kmr_ctl_text("%s/%s/%s", store, name, file);
         struct stat status;
 
         bytes += lstat(each, &status) == 0 ? status.st_size : 0;
@@ -48,28 +48,24 @@ static json_t *describe(const char *store, const char *name)
                      bytes_of(store, name));
 }
 
-static void print_row(const json_t *backup)
+static void print_row(const char *store, const char *name)
 {
-    double began = kmr_ctl_timestamp_parse(kmr_ctl_json_str(backup, "time"));
-    const char *label = kmr_ctl_json_str(backup, "label");
-    g_autofree char *size =
-        g_strdup_printf("%.1f MiB",
-                        (double)kmr_ctl_json_int(backup, "bytes") / (1 << 20));
+    time_t began = kmr_ctl_backup_store_time(store, name);
+    g_autofree char *label = kmr_ctl_backup_store_label(store, name);
+    double mib = (double)bytes_of(store, name) / (1 << 20);
     char age[32] = "unknown";
 
     if (began > 0) {
-        kmr_ctl_timestamp_age((time_t)began, age, sizeof(age));
+        kmr_ctl_timestamp_age(began, age, sizeof(age));
     }
-    printf(ROW, kmr_ctl_json_str(backup, "name"), age, size, *label ? "  " : "",
-           label);
+    printf(ROW, name, age, kmr_ctl_text("%.1f MiB", mib),
+           label && *label ? "  " : "", label ? label : "");
 }
 
 kmr_err kmr_ctl_backup_list(const char *vm, const char *store,
                             enum kmr_ctl_format format)
 {
     g_autofree char *directory = g_utf8_make_valid(store, -1);
-    json_auto_t *backups = json_array();
-    g_auto(GStrv) names = NULL;
 
     TRY(kmr_ctl_backup_check_store(store));
     /* A script must not take a mistyped name for a VM without backups. */
@@ -78,11 +74,14 @@ kmr_err kmr_ctl_backup_list(const char *vm, const char *store,
                             "%s has no backup there: %s does not exist", vm,
                             directory);
     }
-    names = kmr_ctl_backup_store_list_all(store);
-    for (char **name = names; *name; name++) {
-        json_array_append_new(backups, describe(store, *name));
-    }
+    g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
+
     if (format != KMR_CTL_TEXT) {
+        json_auto_t *backups = json_array();
+
+        KMR_INFO_EACH(name, names) {
+            json_array_append_new(backups, describe(store, name));
+        }
         json_auto_t *root = json_pack("{s:s, s:s, s:O}", "vm", vm, "directory",
                                       directory, "backups", backups);
 
@@ -91,8 +90,8 @@ kmr_err kmr_ctl_backup_list(const char *vm, const char *store,
         printf("%s has no backup.\n", store);
     } else {
         printf(ROW, "NAME", "MADE", "SIZE", "  ", "LABEL");
-        for (size_t i = 0; i < json_array_size(backups); i++) {
-            print_row(json_array_get(backups, i));
+        KMR_INFO_EACH(name, names) {
+            print_row(store, name);
         }
     }
     return 0;

@@ -10,20 +10,20 @@
 
 #include "common/vm_id.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/backup/restore.h"
-#include "kemarictl/define/definition_conflict.h"
+#include "kemarictl/backup/backup_label.h"
 #include "kemarictl/define/definition_pin.h"
 #include "kemarictl/define/provision.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/run/operation.h"
+#include "kemarictl/util/interrupt.h"
 #include "kemarictl/util/new_name.h"
-#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/genid.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/records.h"
-#include "kemarictl/util/interrupt.h"
+#include "kemarictl/vm/task.h"
 
 #define IMAGES_DEFAULT "/var/lib/libvirt/images"
 #define CHARDEVS                                                    \
@@ -35,11 +35,11 @@
     "devices/interface/virtualport/parameters/@interfaceid"
 
 struct recovery {
-    char *vm;     /* the ID of the name in --as, or NULL */
-    char *backup; /* its directory */
+    const char *vm;     /* the ID of the name in --as, or NULL */
+    const char *backup; /* its directory */
     struct kmr_ctl_definition *definition;
     struct kmr_ctl_provision provision;
-    GPtrArray *images; /* of struct kmr_ctl_restore_image */
+    struct kmr_ctl_restore_image **images;
 };
 
 /* ---- The new domain ---- */
@@ -56,33 +56,34 @@ static void relocate(struct kmr_ctl_disk *disk, const char *vm,
     kmr_ctl_disk_set_source(disk, KMR_CTL_DISK_FILE, path, format);
 }
 
-static void eject_if_missing(const struct kmr_ctl_disk *disk)
+static void eject_if_missing(struct kmr_ctl_plan *plan,
+                             const struct kmr_ctl_disk *disk)
 {
     if (kmr_xml_prop_is(disk->element, "device", "cdrom") && disk->path &&
         g_path_is_absolute(disk->path) && access(disk->path, F_OK) != 0) {
-        printf("  %s is missing, so its drive is empty\n", disk->path);
+        kmr_ctl_plan_note(plan, "  %s is missing, so its drive is empty",
+                          disk->path);
         kmr_xml_drop_all(disk->element, "source | backingStore");
     }
 }
 
 /* A copy must share no address, socket or file with the original. */
-static void make_copy(xmlNode *root, bool keeps_nics)
+static void make_copy(struct kmr_ctl_plan *plan, xmlNode *root, bool keeps_nics)
 {
     g_autofree char *uuid = g_uuid_string_random();
-    g_autofree char *generation = g_uuid_string_random();
-    xmlNode *chardev;
 
-    puts(keeps_nics ? "  the copy has a new UUID and new MAC addresses; its "
-                      "guest keeps its host name and any static IP address"
-                    : "  the copy has a new UUID, and no NIC");
+    kmr_ctl_plan_note(
+        plan, "%s",
+        keeps_nics ? "  the copy has a new UUID and new MAC addresses; its "
+                     "guest keeps its host name and any static IP address"
+                   : "  the copy has a new UUID, and no NIC");
     xmlNodeSetContent(kmr_xml_ensure_child(root, "uuid"), BAD_CAST uuid);
-    xmlNodeSetContent(kmr_xml_child(root, "genid"), BAD_CAST generation);
     kmr_xml_drop_all(root, keeps_nics ? NIC_IDENTITY : "devices/interface");
     kmr_xml_drop_all(root, "os/nvram/node() | "
                            "os/nvram/@type | sysinfo//entry[@name='uuid'] | "
                            "devices/graphics//@socket | devices/*/log | "
                            "devices/channel[@type='unix']/source");
-    while ((chardev = kmr_xml_find(root, CHARDEVS "[source[not(@channel)]]"))) {
+    KMR_XML_EACH(chardev, root, CHARDEVS "[source[not(@channel)]]") {
         kmr_xml_drop_all(chardev, "source | protocol");
         kmr_xml_set(chardev, "type", "pty");
     }
@@ -94,7 +95,6 @@ static kmr_err build_definition(struct kmr_ctl_operation *op)
     g_autofree char *directory =
         g_canonicalize_filename(images ? images : IMAGES_DEFAULT, NULL);
     struct recovery *recovery = op->state;
-    struct kmr_ctl_definition *new;
     struct kmr_ctl_domain *domain = NULL;
 
     TRY(kmr_ctl_backup_store_domain(recovery->backup, &domain));
@@ -107,47 +107,55 @@ static kmr_err build_definition(struct kmr_ctl_operation *op)
         xmlNodeSetContent(kmr_xml_child(root, "name"), NULL);
         xmlNodeAddContent(kmr_xml_child(root, "name"), BAD_CAST name);
     }
+    kmr_ctl_genid_replace(domain);
     if (recovery->vm) {
-        make_copy(root, kmr_ctl_command_flag(op->args, "--new-macs"));
+        make_copy(&op->plan, root,
+                  kmr_ctl_command_flag(op->args, "--new-macs"));
     }
     KMR_CTL_EACH_DISK(disk, domain) {
         if (disk->writable) {
             relocate(disk, op->vm.name, directory);
         } else {
-            eject_if_missing(disk);
+            eject_if_missing(&op->plan, disk);
         }
     }
-    new = recovery->definition = g_new0(struct kmr_ctl_definition, 1);
+    struct kmr_ctl_definition *new = g_new0(struct kmr_ctl_definition, 1);
+
+    recovery->definition = new;
     new->vm = g_strdup(op->vm.name);
     new->xml = kmr_xml_dump(root->doc, "UTF-8");
     new->storage = KMR_CTL_STORAGE_REPLICATED;
     new->origin = g_strdup(op->vm.node);
     TRY(kmr_ctl_definition_pin(new, NULL));
     TRY(kmr_ctl_definition_validate(new));
-    return kmr_ctl_definition_conflict_check(op->vm.cluster.config, new);
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_DEFINE, .vm = new->vm, .xml = new->xml);
+    return 0;
 }
 
 /* ---- The images ---- */
 
 /* Takes over `image`. */
-static kmr_err add_image(struct recovery *recovery,
+static kmr_err add_image(struct kmr_ctl_operation *op,
                          struct kmr_ctl_restore_image *image)
 {
     const char *path = kmr_ctl_restore_image_path(image);
+    struct recovery *recovery = op->state;
 
-    g_ptr_array_add(recovery->images, image);
+    kmr_ctl_keep(image, kmr_ctl_restore_image_free);
+    KMR_CTL_APPEND(recovery->images, image);
     if (access(path, F_OK) == 0) {
         return kmr_ctl_fail(
             -EEXIST, "%s exists on %s, and is not overwritten; move it aside",
             path, recovery->definition->origin);
     }
-    printf("  %s is created\n", path);
+    kmr_ctl_plan_note(&op->plan, "  %s is created", path);
     return 0;
 }
 
-static kmr_err plan_disk(struct recovery *recovery,
+static kmr_err plan_disk(struct kmr_ctl_operation *op,
                          const struct kmr_ctl_disk *disk)
 {
+    struct recovery *recovery = op->state;
     const char *target = disk->target;
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *saved = NULL;
     struct kmr_ctl_restore_image *image;
@@ -157,21 +165,21 @@ static kmr_err plan_disk(struct recovery *recovery,
     TRY(kmr_ctl_image_tool_measure(saved, &room));
     TRY(kmr_ctl_restore_image_disk(disk, true, recovery->backup, &image));
     kmr_ctl_provision_add_size(recovery->provision.sizes, target, bytes, room);
-    return add_image(recovery, image);
+    return add_image(op, image);
 }
 
-static kmr_err plan_images(struct recovery *recovery)
+static kmr_err plan_images(struct kmr_ctl_operation *op)
 {
+    const struct recovery *recovery = op->state;
     const struct kmr_ctl_domain *domain = recovery->definition->domain;
-    g_autofree char *saved =
-        g_build_filename(recovery->backup, KMR_CTL_BACKUP_NVRAM, NULL);
+    const char *saved =
+        kmr_ctl_text("%s/" KMR_CTL_BACKUP_NVRAM, recovery->backup);
 
     KMR_CTL_EACH_WRITABLE(disk, domain) {
-        TRY(plan_disk(recovery, disk));
+        TRY(plan_disk(op, disk));
     }
     if (domain->nvram && access(saved, F_OK) == 0) {
-        return add_image(recovery,
-                         kmr_ctl_restore_image_nvram(domain->nvram, saved));
+        return add_image(op, kmr_ctl_restore_image_nvram(domain->nvram, saved));
     }
     return 0;
 }
@@ -189,7 +197,8 @@ static kmr_err parse(struct kmr_ctl_operation *op)
                    : 0;
     }
     TRY(kmr_ctl_new_name_check(name));
-    op->vm.name = recovery->vm = kmr_vm_id(name);
+    recovery->vm = kmr_ctl_keep(kmr_vm_id(name), g_free);
+    op->vm.name = recovery->vm;
     return 0;
 }
 
@@ -197,19 +206,19 @@ static kmr_err check_name(const struct kmr_ctl_vm *vm)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *old = NULL;
     struct kmr_ctl_local_domain domain;
-    int err = kmr_ctl_local_domain_get(vm->name, &domain);
 
+    TRY(kmr_ctl_local_domain_get(vm->name, &domain));
     /* The view does not show a damaged definition. */
-    if (!err && (vm->has_resource || vm->has_site || vm->primary[0] ||
-                 domain.persistent || domain.state != KMR_CTL_RUN_OFF ||
-                 QUIETLY(kmr_ctl_definition_load(vm->cluster.config, vm->name,
-                                                 &old)) != -ENOENT)) {
+    if (vm->has_resource || vm->has_site || vm->primary[0] ||
+        domain.persistent || domain.state != KMR_CTL_RUN_OFF ||
+        kmr_ctl_definition_load(vm->cluster.config, vm->name, &old) !=
+            -ENOENT) {
         return kmr_ctl_fail(-EEXIST,
                             "%s exists; choose a new name with --as, or "
                             "see: kemarictl restore --help",
                             vm->name);
     }
-    return err;
+    return 0;
 }
 
 static kmr_err check(struct kmr_ctl_operation *op)
@@ -217,16 +226,15 @@ static kmr_err check(struct kmr_ctl_operation *op)
     struct recovery *recovery = op->state;
     g_autofree char *store =
         kmr_ctl_backup_store_path(op->args->operands[1], op->args->operands[0]);
-    g_autofree char *name = NULL;
+    const char *name = NULL;
 
     TRY(check_name(&op->vm));
-    TRY(kmr_ctl_restore_choose(op->args, store, &name));
-    TRY(kmr_ctl_restore_verify(store, name));
-    recovery->backup = g_build_filename(store, name, NULL);
-    recovery->images =
-        g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free);
-    printf("Plan: %s is made from %s, with replicated disks.\n", op->vm.name,
-           recovery->backup);
+    TRY(kmr_ctl_backup_label_choose(op->args, store, &name));
+    TRY(kmr_ctl_backup_label_verify(store, name));
+    recovery->backup = kmr_ctl_text("%s/%s", store, name);
+    kmr_ctl_plan_summarize(&op->plan,
+                           "%s is made from %s, with replicated disks.",
+                           op->vm.name, recovery->backup);
     TRY(build_definition(op));
     recovery->provision = (struct kmr_ctl_provision){
         .xml = recovery->definition->xml,
@@ -235,7 +243,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         .replicated = true,
         .sizes = json_object(),
     };
-    TRY(plan_images(recovery));
+    TRY(plan_images(op));
     return kmr_ctl_provision(&recovery->provision);
 }
 
@@ -243,20 +251,15 @@ static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct recovery *recovery = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
-    void **images = recovery->images->pdata;
-    int err = 0;
 
-    for (unsigned i = 0; !err && i < recovery->images->len; i++) {
-        err = kmr_ctl_restore_image_unpack(images[i]);
+    KMR_INFO_EACH(image, recovery->images) {
+        TRY(kmr_ctl_restore_image_unpack(image));
     }
     recovery->provision.apply = true;
-    err = err ? err : kmr_ctl_provision(&recovery->provision);
+    TRY(kmr_ctl_provision(&recovery->provision));
     kmr_ctl_interrupt_hold(true);
-    for (unsigned i = 0; !err && i < recovery->images->len; i++) {
-        err = kmr_ctl_restore_image_replace(images[i]);
-    }
-    if (err) {
-        return err;
+    KMR_INFO_EACH(image, recovery->images) {
+        TRY(kmr_ctl_restore_image_create(image));
     }
     TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_definition_set,
                                recovery->definition));
@@ -270,15 +273,12 @@ static void clear(void *state)
 {
     struct recovery *recovery = state;
 
-    g_clear_pointer(&recovery->images, g_ptr_array_unref);
     json_decref(recovery->provision.sizes);
     kmr_ctl_definition_free(recovery->definition);
-    g_free(recovery->backup);
-    g_free(recovery->vm);
 }
 
 static const struct kmr_ctl_option options[] = {
-    KMR_CTL_RESTORE_FROM_OPTION,
+    KMR_CTL_BACKUP_FROM_OPTION,
     { "--as", "NAME", "Make a copy with this name, and without NICs", false },
     { "--new-macs", NULL, "Give that copy the NICs, with new addresses",
       false },
@@ -292,6 +292,7 @@ KMR_CTL_COMMAND(recover) = {
     .options = options,
     .group = KMR_CTL_GROUP_BACKUP,
     .summary = "Make a new VM from a backup",
+    .declares = true,
     .state_size = sizeof(struct recovery),
     .parse = parse,
     .check = check,

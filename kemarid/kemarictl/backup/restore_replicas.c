@@ -5,21 +5,16 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/task.h"
 
 #define FORCE_BOOT_TIMEOUT_MS 120000
-
-static bool is_replicated(const struct kmr_ctl_vm *vm)
-{
-    return vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
-}
 
 /* kemarid cannot select a replica of a VM that it has never started. */
 static bool needs_new_origin(const struct kmr_ctl_vm *vm)
 {
-    return is_replicated(vm) && !vm->replicated &&
+    return vm->definition->domain->replicated && !vm->replicated &&
            g_strcmp0(vm->definition->origin, vm->node) != 0;
 }
 
@@ -37,44 +32,88 @@ kmr_err kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm)
     return 0;
 }
 
-/* `discard` needs a running guest, and `force-boot` a good local replica. */
-static kmr_err refuse_diverged(const struct kmr_ctl_vm *vm, const char *node,
-                               bool complete)
+kmr_err kmr_ctl_restore_replicas_check_writer(const struct kmr_ctl_vm *vm)
 {
-    g_autofree char *choice = NULL;
+    const char *node = vm->pair->lost_writer;
+
+    if (*node) {
+        return kmr_ctl_fail(
+            -EBUSY,
+            "%s ran %s, and is not confirmed dead; bring it "
+            "back, or turn it off and run: pcs stonith confirm %s",
+            node, vm->name, node);
+    }
+    return 0;
+}
+
+static bool is_complete(const struct kmr_ctl_replica *replica)
+{
+    return replica->current && replica->intact;
+}
+
+/* `discard` needs a running guest, and `force-boot` a good local replica. */
+static kmr_err refuse_diverged(const struct kmr_ctl_vm *vm,
+                               const struct kmr_ctl_replica *own,
+                               const char *node)
+{
+    const char *choice = "";
 
     if (vm->primary[0]) {
         choice =
-            g_strdup_printf(", or on %s: kemarictl discard %s", node, vm->name);
-    } else if (complete && !vm->unfinished.kind) {
-        choice = g_strdup_printf(", or on %s: kemarictl force-boot %s",
-                                 vm->node, vm->name);
+            kmr_ctl_text(", or on %s: kemarictl discard %s", node, vm->name);
+    } else if (is_complete(own) && !vm->unfinished.kind) {
+        choice = kmr_ctl_text(", or on %s: kemarictl force-boot %s", vm->node,
+                              vm->name);
     }
     return kmr_ctl_fail(
         -EBUSY,
         "the replica on %s has data of its own, which the restore of %s "
         "would overwrite; move its images aside%s",
-        node, vm->name, choice ? choice : "");
+        node, vm->name, choice);
+}
+
+/* With `begun`, an earlier attempt has kept `own`, and then changed it. */
+static bool is_better(const struct kmr_ctl_replica *other,
+                      const struct kmr_ctl_replica *own, bool begun)
+{
+    if (!other->current || !other->reported || is_complete(own)) {
+        return false;
+    }
+    /* If the newest images are lost, a stale replica is the best one. */
+    if (other->unusable && own->intact && !own->empty) {
+        return false;
+    }
+    return !own->current || (!begun && (own->empty || other->intact));
+}
+
+static const char *describe_loss(const struct kmr_ctl_replica *other)
+{
+    if (!other->reported) {
+        return kmr_ctl_text("  the newest data stays on %s, which is offline, "
+                            "and will NOT boot again",
+                            other->node);
+    }
+    return kmr_ctl_text("  the replica on %s is overwritten, and NOT kept; it "
+                        "may have data that this node lacks",
+                        other->node);
 }
 
 kmr_err kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
                                        const struct kmr_ctl_replica *own,
-                                       GString *losses)
+                                       const char ***losses)
 {
-    bool complete = own->current && own->intact;
-    /* An earlier attempt has kept the local replica, and then changed it. */
-    bool begun = strcmp(vm->resource.restoring, vm->node) == 0;
+    bool begun = g_str_equal(vm->resource.restoring, vm->node);
 
-    for (unsigned i = 0; is_replicated(vm) && i < vm->replica_count; i++) {
+    if (!vm->definition->domain->replicated) {
+        return 0;
+    }
+    for (unsigned i = 0; i < vm->replica_count; i++) {
         const struct kmr_ctl_replica *other = &vm->replicas[i];
 
-        if (strcmp(other->node, vm->node) == 0 || other->empty) {
+        if (g_str_equal(other->node, vm->node) || other->empty) {
             continue;
         }
-        /* If the newest images are lost, a stale replica is the best one. */
-        if (other->current && other->reported && !complete &&
-            !(other->unusable && own->intact && !own->empty) &&
-            (!own->current || (!begun && (own->empty || other->intact)))) {
+        if (is_better(other, own, begun)) {
             return kmr_ctl_fail(
                 -ESTALE,
                 "%s lacks the newest data of %s, and so could not keep it; "
@@ -82,32 +121,35 @@ kmr_err kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
                 vm->node, vm->name, other->node);
         }
         if (other->diverged) {
-            return refuse_diverged(vm, other->node, complete);
+            return refuse_diverged(vm, own, other->node);
         }
-        if (!complete ||
+        if (!is_complete(own) ||
             (other->current && other->reported && !other->intact)) {
-            g_string_append_printf(
-                losses,
-                other->reported
-                    ? "  the replica on %s is overwritten, and NOT kept; it "
-                      "may have data that this node lacks\n"
-                    : "  the newest data stays on %s, which is offline, and "
-                      "will NOT boot again\n",
-                other->node);
+            KMR_CTL_APPEND(*losses, describe_loss(other));
         }
         if (own->unusable && other->intact && !begun) {
-            g_string_append_printf(
-                losses, "  to keep that replica, restore on %s instead\n",
-                other->node);
+            KMR_CTL_APPEND(
+                *losses,
+                kmr_ctl_text("  to keep that replica, restore on %s instead",
+                             other->node));
         }
     }
     return 0;
 }
 
+/* The view's definition is older than the new generation ID. */
+static kmr_err set_origin(xmlNode *config, const struct kmr_ctl_vm *vm)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+
+    TRY(kmr_ctl_definition_load(config, vm->name, &definition));
+    g_free(definition->origin);
+    definition->origin = g_strdup(vm->node);
+    return kmr_ctl_definition_set(config, definition);
+}
+
 kmr_err kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, bool partial)
 {
-    struct kmr_ctl_definition moved = *vm->definition;
-
     if (vm->replicated) {
         printf("%s: selecting this node's replica\n", vm->name);
         return kmr_ctl_client_call(KMR_ARGV("force-boot", vm->name,
@@ -115,9 +157,7 @@ kmr_err kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, bool partial)
                                             partial ? NULL : "--restored"),
                                    FORCE_BOOT_TIMEOUT_MS, NULL);
     }
-    moved.origin = vm->node;
     return needs_new_origin(vm)
-               ? KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_definition_set,
-                                        &moved)
+               ? KMR_CTL_CLUSTER_CHANGE(&vm->cluster, set_origin, vm)
                : 0;
 }

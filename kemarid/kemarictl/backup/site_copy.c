@@ -4,12 +4,12 @@
 #include <stdio.h>
 
 #include "kemarictl/backup/backup.h"
-#include "kemarictl/backup/restore.h"
+#include "kemarictl/backup/site_disks.h"
 #include "kemarictl/backup/site_ticket.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/util/json.h"
+#include "kemarictl/guard/evidence.h"
 #include "kemarictl/util/root_dir.h"
-#include "kemarictl/vm/client.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/nodes.h"
 
 #define CHAIN_MAX 96u /* one day of kemari-site.timer */
@@ -25,16 +25,42 @@ static bool is_superseded(const struct kmr_ctl_operation *op)
     return peer->generation > op->vm.site.generation;
 }
 
+/* No dependent may keep a guest running at both sites, so they are only named. */
+static const char *name_dependents(const struct kmr_ctl_cluster *cluster,
+                                   const char *vm)
+{
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
+    struct kmr_ctl_evidence evidence = { .cluster = cluster,
+                                         .plan = &plan,
+                                         .hasty = true };
+    const char *text = NULL;
+
+    KMR_CTL_PLAN(&plan, KMR_CTL_STOP, .vm = vm);
+    QUIETLY(kmr_ctl_evidence_gather(&evidence));
+    KMR_INFO_EACH(upset, evidence.upsets) {
+        if (!*upset->fate->to) {
+            text =
+                kmr_ctl_text("%s %s",
+                             text ? text : "WARNING: Pacemaker also stops:",
+                             upset->pair ? upset->pair->name : upset->fate->id);
+        }
+    }
+    return text;
+}
+
 static kmr_err read_peer(struct kmr_ctl_operation *op)
 {
-    int err = kmr_ctl_site_record_peer(&op->vm.site, op->state);
-
-    if (!err && is_superseded(op)) {
-        printf("Plan: the other site has %s; this site becomes secondary, and "
-               "keeps its disks.\n",
-               op->vm.name);
+    TRY(kmr_ctl_site_record_peer(&op->vm.site, op->state));
+    if (is_superseded(op)) {
+        kmr_ctl_plan_summarize(
+            &op->plan,
+            "the other site has %s; this site becomes secondary, and "
+            "keeps its disks.",
+            op->vm.name);
+        KMR_CTL_PLAN(&op->plan, KMR_CTL_STOP, .vm = op->vm.name, .urgent = true,
+                     .text = name_dependents(&op->vm.cluster, op->vm.name));
     }
-    return err;
+    return 0;
 }
 
 /* The role changes last, so that the next run completes an interrupted one. */
@@ -54,29 +80,25 @@ static kmr_err step_down(struct kmr_ctl_vm *vm)
                                     KMR_CTL_SITE_SECONDARY);
 }
 
-static kmr_err check_copy(struct kmr_ctl_operation *op)
+static const char *outgoing_store(const struct kmr_ctl_site *site)
 {
-    g_autofree char *store =
-        kmr_ctl_site_record_store(op->vm.site.outgoing, op->vm.site.disks);
-
-    return kmr_ctl_backup_check(op, store);
+    return kmr_ctl_keep(kmr_ctl_site_record_store(site->outgoing, site->disks),
+                        g_free);
 }
 
-/*
- * Makes a backup in the outgoing directory, and notes it in the site's record.
- */
+/* Makes a backup in the outgoing directory, and notes it in the record. */
 static kmr_err copy(struct kmr_ctl_operation *op, bool trust_chain)
 {
     struct kmr_ctl_site *site = &op->vm.site;
-    g_autofree char *store =
-        kmr_ctl_site_record_store(site->outgoing, site->disks);
+    const char *store = outgoing_store(site);
     g_autofree char *damaged = QUIETLY(kmr_ctl_root_dir_read(store, DAMAGED));
-    g_autofree char *name = NULL;
+    const char *name = NULL;
     bool final = !op->vm.runs_here;
     /* A full final copy would prolong the downtime. */
-    unsigned chain_max = damaged ? 1 : final ? 2 * CHAIN_MAX : CHAIN_MAX;
+    unsigned chain_max = final ? 2 * CHAIN_MAX : CHAIN_MAX;
 
-    TRY(kmr_ctl_backup_make(op, store, chain_max, trust_chain, &name));
+    TRY(kmr_ctl_backup_make(op, store, damaged ? 1 : chain_max, trust_chain,
+                            &name));
     if (damaged) {
         kmr_ctl_root_dir_remove(store, DAMAGED);
     }
@@ -90,26 +112,69 @@ static kmr_err copy(struct kmr_ctl_operation *op, bool trust_chain)
 static kmr_err check_sync(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
     if (vm->site.role == KMR_CTL_SITE_SECONDARY) {
-        printf("Plan: the newest copy of %s is verified, and old ones are "
-               "removed.\n",
-               vm->name);
+        kmr_ctl_plan_summarize(
+            &op->plan,
+            "the newest copy of %s is verified, and old ones are removed.",
+            vm->name);
         return kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION);
     }
-    if (vm->site.role != KMR_CTL_SITE_PROMOTING &&
-        ((err = read_peer(op)) || is_superseded(op))) {
-        return err;
+    if (vm->site.role != KMR_CTL_SITE_PROMOTING) {
+        TRY(read_peer(op));
+    }
+    if (is_superseded(op)) {
+        return 0;
     }
     if (vm->unfinished.enforced) {
         return kmr_ctl_operation_refuse(op);
     }
     if (!vm->primary[0]) {
-        printf("%s is not running, so no copy is sent\n", vm->name);
+        kmr_ctl_plan_note(&op->plan, "%s is not running, so no copy is sent",
+                          vm->name);
         return 0;
     }
-    return check_copy(op);
+    return kmr_ctl_backup_check(op, outgoing_store(&vm->site));
+}
+
+/* Gets the time of the generation's newest copy, if there is a good one. */
+static kmr_err check_arrival(const struct kmr_ctl_vm *vm, json_int_t generation,
+                             time_t *ret_copied)
+{
+    g_autofree char *store =
+        kmr_ctl_site_record_store(vm->site.incoming, generation);
+    g_autofree char *name = kmr_ctl_backup_store_newest(store);
+
+    if (!name || generation <= vm->site.disks) {
+        printf("%s: no copy has arrived in %s\n", vm->name, vm->site.incoming);
+        return 0;
+    }
+    int err = kmr_ctl_backup_store_verify(store, name);
+
+    if (err) {
+        printf("%s: asking the other site for a full copy\n", vm->name);
+        QUIETLY(
+            kmr_ctl_root_dir_write(store, DAMAGED,
+                                   kmr_ctl_text("%s", kmr_ctl_last_error())));
+        return err;
+    }
+    TRY(kmr_ctl_site_disks_match(vm, store, name));
+    printf("%s: the copy %s is intact\n", vm->name, name);
+    *ret_copied = kmr_ctl_backup_store_time(store, name);
+    return 0;
+}
+
+/* Older generations keep no chain. */
+static kmr_err prune(const char *incoming, json_int_t generation)
+{
+    for (unsigned keep = CHAINS_KEPT; generation != 0; keep = 0) {
+        g_autofree char *store =
+            kmr_ctl_site_record_store(incoming, generation);
+
+        TRY(kmr_ctl_backup_store_prune(store, keep));
+        generation = kmr_ctl_site_record_newest(incoming, generation);
+    }
+    return 0;
 }
 
 static kmr_err receive(struct kmr_ctl_operation *op)
@@ -117,47 +182,27 @@ static kmr_err receive(struct kmr_ctl_operation *op)
     struct kmr_ctl_site *site = &op->vm.site;
     json_int_t generation =
         kmr_ctl_site_record_newest(site->incoming, G_MAXINT64);
-    struct kmr_ctl_restore newest = {
-        .store = kmr_ctl_site_record_store(site->incoming, generation)
-    };
     g_autofree char *fault = NULL;
     time_t copied = 0;
-    int err;
 
     /* The long check must not delay a promotion. */
     kmr_ctl_operation_unlock(op);
-    newest.name = kmr_ctl_backup_store_newest(newest.store);
-    if (!newest.name || generation <= site->disks) {
-        printf("%s: no copy has arrived in %s\n", site->vm, site->incoming);
-    } else if (CATCH(&fault, kmr_ctl_backup_store_verify(newest.store,
-                                                         newest.name)) != 0) {
-        printf("%s: asking the other site for a full copy\n", site->vm);
-        QUIETLY(kmr_ctl_root_dir_write(newest.store, DAMAGED, fault));
-    } else if (CATCH(&fault, kmr_ctl_restore_match(&op->vm, &newest)) == 0) {
-        printf("%s: the copy %s is intact\n", site->vm, newest.name);
-        copied = kmr_ctl_backup_store_time(newest.store, newest.name);
-    }
-    kmr_ctl_restore_clear(&newest);
-    if ((err = kmr_ctl_operation_lock(op)) ||
-        site->role != KMR_CTL_SITE_SECONDARY) {
-        return err;
+    CATCH(&fault, check_arrival(&op->vm, generation, &copied));
+    TRY(kmr_ctl_operation_lock(op));
+    if (site->role != KMR_CTL_SITE_SECONDARY) {
+        return 0;
     }
     site->copied = copied;
-    err = kmr_ctl_site_record_save(&op->vm.cluster, site, site->role);
-    for (unsigned keep = CHAINS_KEPT; !err && copied && generation; keep = 0) {
-        g_autofree char *store =
-            kmr_ctl_site_record_store(site->incoming, generation);
-
-        err = kmr_ctl_backup_store_prune(store, keep);
-        generation = kmr_ctl_site_record_newest(site->incoming, generation);
+    TRY(kmr_ctl_site_record_save(&op->vm.cluster, site, site->role));
+    if (fault) {
+        return kmr_ctl_fail(-EBADMSG, "%s", fault);
     }
-    return !err && fault ? kmr_ctl_fail(-EBADMSG, "%s", fault) : err;
+    return copied ? prune(site->incoming, generation) : 0;
 }
 
 static kmr_err run_sync(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_site *site = &op->vm.site;
-    int err;
 
     if (site->role == KMR_CTL_SITE_SECONDARY) {
         return receive(op);
@@ -166,11 +211,12 @@ static kmr_err run_sync(struct kmr_ctl_operation *op)
         return step_down(&op->vm);
     }
     /* The peer is back, and could be promoted from now on. */
-    err = kmr_ctl_site_record_save(&op->vm.cluster, site, KMR_CTL_SITE_PRIMARY);
-    /* The receiver checks the chain, without the slow link. */
-    if (err || !op->vm.runs_here || (err = copy(op, true))) {
-        return err;
+    TRY(kmr_ctl_site_record_save(&op->vm.cluster, site, KMR_CTL_SITE_PRIMARY));
+    if (!op->vm.runs_here) {
+        return 0;
     }
+    /* The receiver checks the chain, without the slow link. */
+    TRY(copy(op, true));
     return kmr_ctl_site_record_save(&op->vm.cluster, site, site->role);
 }
 
@@ -182,61 +228,74 @@ static bool is_in_charge(G_GNUC_UNUSED const struct kmr_ctl_args *args,
                           : kmr_ctl_nodes_is_first_host(&vm->cluster, vm->name);
 }
 
-/* A guest that runs at both sites must wait for no lock, and for no copy. */
-static int stop_if_superseded(const struct kmr_ctl_args *args, const char *name)
+/*
+ * A guest that runs at both sites must wait for no lock, no copy and no guard.
+ * The operation then repeats the stop, and reports a failure.
+ */
+static void stop_if_superseded(const struct kmr_ctl_cluster *cluster,
+                               const struct kmr_ctl_site *site)
 {
-    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name,
-                                             .cluster.without_quorum = true };
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = site->vm };
+    bool may_run = kmr_ctl_site_record_is_primary(site) ||
+                   site->role == KMR_CTL_SITE_DEMOTING;
     struct kmr_ctl_site peer;
 
-    if (!kmr_ctl_command_flag(args, "--dry-run") &&
-        QUIETLY(kmr_ctl_cluster_load(&vm.cluster, KMR_CTL_CLUSTER_CONFIG)) ==
-            0 &&
-        QUIETLY(kmr_ctl_site_record_load(vm.cluster.config, name, &vm.site)) ==
-            0 &&
-        (kmr_ctl_site_record_is_primary(&vm.site) ||
-         vm.site.role == KMR_CTL_SITE_DEMOTING) &&
-        QUIETLY(kmr_ctl_site_record_peer(&vm.site, &peer)) == 0 &&
-        peer.generation > vm.site.generation) {
-        return kmr_ctl_error_report(kmr_ctl_vm_stop(&vm));
+    if (!may_run || QUIETLY(kmr_ctl_site_record_peer(site, &peer)) != 0 ||
+        peer.generation <= site->generation) {
+        return;
     }
-    return KMR_CTL_SUCCESS;
+    vm.cluster.without_quorum = true;
+    kmr_ctl_effect_exempt();
+    kmr_ctl_error_report(kmr_ctl_vm_stop(&vm));
+    /* The snapshot is from before the stop. */
+    const char *warning = name_dependents(cluster, site->vm);
+
+    if (warning) {
+        puts(warning);
+    }
+}
+
+static bool is_selected(const struct kmr_ctl_args *args,
+                        const struct kmr_ctl_cluster *cluster, const char *name)
+{
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
+
+    if (args->operands[0]) {
+        return g_str_equal(args->operands[0], name);
+    }
+    /* Without kemarid, the operation reports that. */
+    kmr_ctl_cluster_share(&vm.cluster, cluster);
+    return QUIETLY(kmr_ctl_vm_refresh(&vm)) != 0 || is_in_charge(args, &vm);
 }
 
 /* The runner's --all would miss a VM that has never run at this site. */
-static int for_each_vm(const struct kmr_ctl_args *args,
-                       int (*step)(const struct kmr_ctl_args *, const char *))
-{
-    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
-    json_auto_t *records = NULL;
-    const json_t *record;
-    bool failed = false;
-    size_t i;
-
-    if (args->operands[0]) {
-        return step(args, args->operands[0]);
-    }
-    TRY(kmr_ctl_error_report(
-        kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG)));
-    records = kmr_ctl_site_record_list(cluster.config);
-    json_array_foreach(records, i, record) {
-        KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = {
-            .name = kmr_ctl_json_str(record, "vm")
-        };
-
-        /* Without kemarid, the step reports that. */
-        if (QUIETLY(kmr_ctl_vm_refresh(&vm)) != 0 || is_in_charge(args, &vm)) {
-            failed |= step(args, vm.name) != 0;
-        }
-    }
-    return failed ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
-}
-
-/* The operation repeats a stop that has failed. */
 static int sync_main(const struct kmr_ctl_args *args)
 {
-    for_each_vm(args, stop_if_superseded);
-    return for_each_vm(args, kmr_ctl_operation_run);
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
+
+    QUIETLY(kmr_ctl_cluster_load(&cluster,
+                                 KMR_CTL_CLUSTER_CIB | KMR_CTL_CLUSTER_STATUS));
+    struct kmr_ctl_site **sites = kmr_ctl_site_record_all(cluster.config);
+
+    KMR_INFO_EACH(site, sites) {
+        if (!kmr_ctl_command_flag(args, "--dry-run") &&
+            is_selected(args, &cluster, site->vm)) {
+            stop_if_superseded(&cluster, site);
+        }
+    }
+    if (args->operands[0]) {
+        return kmr_ctl_operation_run(args, args->operands[0]);
+    }
+    int status = kmr_ctl_error_report(
+        kmr_ctl_cluster_require(&cluster, KMR_CTL_CLUSTER_CIB));
+
+    KMR_INFO_EACH(site, sites) {
+        if (is_selected(args, &cluster, site->vm) &&
+            kmr_ctl_operation_run(args, site->vm) != 0) {
+            status = KMR_CTL_FAILED;
+        }
+    }
+    return status;
 }
 
 static const struct kmr_ctl_option sync_options[] = {
@@ -256,6 +315,7 @@ KMR_CTL_COMMAND(site_sync) = {
     .needs = KMR_CTL_NEEDS_SITE,
     /* A marker prevents only a copy. */
     .tolerates = KMR_CTL_UNFINISHED_ANY | KMR_CTL_UNFINISHED_RENAME,
+    .declares = true,
     .state_size = sizeof(struct kmr_ctl_site),
     .selects = is_in_charge,
     .check = check_sync,
@@ -268,10 +328,10 @@ static kmr_err check_demote(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_site *site = &op->vm.site, *peer = op->state;
     bool held;
-    int err = read_peer(op);
 
-    if (err || is_superseded(op)) {
-        return err;
+    TRY(read_peer(op));
+    if (is_superseded(op)) {
+        return 0;
     }
     if (site->disks == 0 || site->disks != site->generation) {
         return kmr_ctl_fail(-EINVAL,
@@ -286,9 +346,15 @@ static kmr_err check_demote(struct kmr_ctl_operation *op)
             site->vm);
     }
     TRY(kmr_ctl_site_ticket_held(site->ticket, false, &held));
-    TRY(kmr_ctl_restore_check_vm(&op->vm));
-    TRY(check_copy(op));
-    puts("It shuts down for a final copy, and this site gives up the ticket.");
+    TRY(kmr_ctl_site_disks_check(&op->vm));
+    TRY(kmr_ctl_backup_check(op, outgoing_store(site)));
+    KMR_CTL_PLAN(
+        &op->plan, KMR_CTL_STOP, .vm = site->vm,
+        .text =
+            "It shuts down for a final copy, and this site gives up the ticket.");
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_CONFIGURE,
+                 .edit = kmr_ctl_site_ticket_assume_revoked,
+                 .data = site->ticket);
     return 0;
 }
 
@@ -301,11 +367,11 @@ static kmr_err demote(struct kmr_ctl_operation *op)
     if (is_superseded(op)) {
         return step_down(vm);
     }
-    /* While the guest runs, a first copy proves the link and the chain. */
     if (site->role == KMR_CTL_SITE_STANDALONE) {
         TRY(kmr_ctl_site_record_save(&op->vm.cluster, site,
                                      KMR_CTL_SITE_PRIMARY));
     }
+    /* While the guest runs, a first copy proves the link and the chain. */
     if (ran) {
         TRY(copy(op, false));
     }
@@ -334,6 +400,7 @@ KMR_CTL_COMMAND(site_demote) = {
              KMR_CTL_NEEDS_RESOURCE,
     .leaves = KMR_CTL_UNFINISHED_DEMOTE,
     .finishes = KMR_CTL_UNFINISHED_DEMOTE,
+    .declares = true,
     .state_size = sizeof(struct kmr_ctl_site),
     .check = check_demote,
     .run = demote,

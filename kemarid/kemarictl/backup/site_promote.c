@@ -11,16 +11,19 @@
 #include <stdio.h>
 
 #include "kemarictl/backup/restore.h"
+#include "kemarictl/backup/site_disks.h"
 #include "kemarictl/backup/site_ticket.h"
+#include "kemarictl/backup/undo_point.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/disk/restore_image.h"
-#include "kemarictl/util/timestamp.h"
 #include "kemarictl/util/interrupt.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/util/timestamp.h"
+#include "kemarictl/vm/genid.h"
 
 struct promotion {
     struct kmr_ctl_restore copy; /* It has no name if the old disks boot. */
     struct kmr_ctl_site peer;    /* all zero unless it is `reachable` */
-    bool reachable, lossless;
+    bool reachable;
     json_int_t received; /* the newest generation in the incoming directory */
 };
 
@@ -33,20 +36,24 @@ static bool takes_over(const struct kmr_ctl_site *site)
 
 /* ---- The plan ---- */
 
-/* Returns the generation that has the copy `name`, or else `newest`. */
-static json_int_t generation_of(const struct kmr_ctl_site *site,
-                                const char *name, json_int_t newest)
+static const char *incoming_store(const struct kmr_ctl_site *site,
+                                  json_int_t generation)
+{
+    return kmr_ctl_keep(kmr_ctl_site_record_store(site->incoming, generation),
+                        g_free);
+}
+
+/* Returns the store that has the optional copy `name`, or else the newest. */
+static const char *find_store(const struct kmr_ctl_site *site, const char *name,
+                              json_int_t newest)
 {
     for (json_int_t each = newest; name && each > site->disks;
          each = kmr_ctl_site_record_newest(site->incoming, each)) {
-        g_autofree char *store =
-            kmr_ctl_site_record_store(site->incoming, each);
-
-        if (kmr_ctl_backup_store_time(store, name) != 0) {
-            return each;
+        if (kmr_ctl_backup_store_time(incoming_store(site, each), name) != 0) {
+            return incoming_store(site, each);
         }
     }
-    return newest;
+    return incoming_store(site, newest);
 }
 
 static kmr_err choose_data(const struct kmr_ctl_site *site,
@@ -60,17 +67,17 @@ static kmr_err choose_data(const struct kmr_ctl_site *site,
 
     promotion->received = received;
     if (stopped && peer->disks > site->disks && peer->final[0] && !from) {
-        copy->store = kmr_ctl_site_record_store(site->incoming, peer->disks);
-        copy->name = g_strdup(peer->final);
-        promotion->lossless = true;
+        copy->store = incoming_store(site, peer->disks);
+        copy->name = peer->final;
+        copy->lossless = true;
     } else if (received > site->disks) {
-        copy->store =
-            kmr_ctl_site_record_store(site->incoming,
-                                      generation_of(site, from, received));
+        copy->store = find_store(site, from, received);
         copy->name =
-            from ? g_strdup(from) : kmr_ctl_backup_store_newest(copy->store);
+            from ? from
+                 : kmr_ctl_keep(kmr_ctl_backup_store_newest(copy->store),
+                                g_free);
     } else if (site->disks != 0 && !from) {
-        promotion->lossless = stopped && peer->disks < site->disks;
+        copy->lossless = stopped && peer->disks < site->disks;
     } else {
         return kmr_ctl_fail(
             -ENOENT,
@@ -99,21 +106,25 @@ static kmr_err require_peer_idle(const struct kmr_ctl_site *site)
 static kmr_err check_takeover(struct kmr_ctl_operation *op, const char *from)
 {
     struct promotion *promotion = op->state;
-    int err;
+    struct kmr_ctl_restore *copy = &promotion->copy;
 
-    if ((err = require_peer_idle(&op->vm.site)) ||
-        (err = choose_data(&op->vm.site, promotion, from)) ||
-        !promotion->copy.name) {
-        return err;
+    TRY(require_peer_idle(&op->vm.site));
+    TRY(choose_data(&op->vm.site, promotion, from));
+    if (!copy->name) {
+        KMR_CTL_PLAN(&op->plan, KMR_CTL_CONFIGURE, .vm = op->vm.name,
+                     .text = kmr_ctl_genid_describe(op->vm.definition));
+        return 0;
     }
-    err = kmr_ctl_restore_plan(op, &promotion->copy);
-    if (promotion->lossless && (err == -ENOENT || err == -EBADMSG)) {
-        puts("To get the final copy again, repeat the other site's demotion.");
+    int err = kmr_ctl_restore_plan(op, copy);
+
+    if (copy->lossless && (err == -ENOENT || err == -EBADMSG)) {
+        return kmr_ctl_fail(
+            err,
+            "%s\nTo get the final copy again, repeat the other site's demotion.",
+            kmr_ctl_last_error());
     }
-    if (err) {
-        return err;
-    }
-    return kmr_ctl_restore_match(&op->vm, &promotion->copy);
+    return err ? err
+               : kmr_ctl_site_disks_match(&op->vm, copy->store, copy->name);
 }
 
 /* This site's disks have the newest data, unless the peer has taken over. */
@@ -135,14 +146,29 @@ static kmr_err check_restart(struct kmr_ctl_operation *op, const char *from)
             "the other site has taken over; run: kemarictl site sync %s",
             site->vm);
     }
-    promotion->lossless = promotion->reachable;
+    promotion->copy.lossless = promotion->reachable;
     return promotion->reachable ? 0 : require_peer_idle(site);
 }
 
-static void ask_about_loss(struct kmr_ctl_operation *op)
+static const char *describe_loss(const struct kmr_ctl_site *site,
+                                 const char *copy)
+{
+    if (copy) {
+        return kmr_ctl_text("It boots from %s. ALL LATER WRITES ARE LOST.",
+                            copy);
+    }
+    if (takes_over(site)) {
+        return "No copy has arrived since it last ran here, so it boots from "
+               "its old disks.\nALL WRITES AT THE OTHER SITE ARE LOST.";
+    }
+    return "If the other site has taken over, ALL NEW WRITES HERE WILL BE LOST.";
+}
+
+static void plan_loss(struct kmr_ctl_operation *op)
 {
     const struct promotion *promotion = op->state;
     const struct kmr_ctl_restore *copy = &promotion->copy;
+    struct kmr_ctl_plan *plan = &op->plan;
     const char *vm = op->vm.name;
 
     if (copy->name) {
@@ -152,34 +178,39 @@ static void ask_about_loss(struct kmr_ctl_operation *op)
 
         strftime(when, sizeof(when), "%F %T %z", localtime_r(&began, &tm));
         kmr_ctl_timestamp_age(began, age, sizeof(age));
-        printf("%s: the copy has all writes up to %s (%s).\n", vm, when, age);
-        kmr_ctl_operation_loses(op,
-                                "It boots from %s. ALL LATER WRITES ARE LOST.",
-                                copy->name);
-    } else if (takes_over(&op->vm.site)) {
-        kmr_ctl_operation_loses(
-            op,
-            "%s: no copy has arrived since it last ran here, so it boots "
-            "from its old disks.\nALL WRITES AT THE OTHER SITE ARE LOST.",
-            vm);
-    } else {
-        kmr_ctl_operation_loses(
-            op,
-            "%s: the other site is unreachable. If it has taken over, ALL NEW "
-            "WRITES HERE WILL BE LOST.",
-            vm);
+        kmr_ctl_plan_note(plan, "The copy has all writes up to %s (%s).", when,
+                          age);
     }
+    KMR_CTL_PLAN(plan, KMR_CTL_GIVE_UP, .vm = vm,
+                 .text = describe_loss(&op->vm.site, copy->name));
     if (op->resuming && promotion->peer.disks > op->vm.site.disks) {
-        printf("If the other site works, lose nothing with: kemarictl site "
-               "cancel %s\n",
-               vm);
+        kmr_ctl_plan_note(
+            plan,
+            "If the other site works, lose nothing with: kemarictl site "
+            "cancel %s",
+            vm);
     }
-    printf(
+    kmr_ctl_plan_note(
+        plan,
         "Make sure that the other site does not run %s. It cannot be stopped "
-        "from here.\n",
+        "from here.",
         vm);
-    op->accepted =
-        op->accepted || op->dry_run || kmr_ctl_command_confirm("Start", vm);
+    op->question = "Start";
+}
+
+/* The promotion, and not the site's present role, decides whether it may boot. */
+static void plan_boot(struct kmr_ctl_operation *op)
+{
+    const struct promotion *promotion = op->state;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    const char *node = promotion->copy.name ? NULL : kmr_ctl_vm_data_node(vm);
+
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_CONFIGURE,
+                 .edit = kmr_ctl_site_ticket_assume_granted,
+                 .data = vm->site.ticket);
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_BOOT, .vm = vm->name,
+                 .node = node ? node : vm->node);
+    kmr_ctl_plan_summarize(&op->plan, "%s runs at this site.", vm->name);
 }
 
 static kmr_err check(struct kmr_ctl_operation *op)
@@ -187,26 +218,27 @@ static kmr_err check(struct kmr_ctl_operation *op)
     const char *from = kmr_ctl_command_value(op->args, "--from");
     const struct kmr_ctl_site *site = &op->vm.site;
     struct promotion *promotion = op->state;
-    g_autofree char *why = NULL;
     bool held;
 
     TRY(kmr_ctl_site_ticket_held(site->ticket, false, &held));
     printf("%s: asking the other site\n", site->vm);
     promotion->reachable =
-        CATCH(&why, kmr_ctl_site_record_peer(site, &promotion->peer)) == 0;
-    if (why) {
-        puts(why);
+        kmr_ctl_site_record_peer(site, &promotion->peer) == 0;
+    if (!promotion->reachable) {
+        printf("%s: the other site is unreachable: %s\n", site->vm,
+               kmr_ctl_last_error());
     }
     TRY(takes_over(site) ? check_takeover(op, from) : check_restart(op, from));
     if (op->vm.resource.restoring[0] && !promotion->copy.name) {
         return kmr_ctl_operation_refuse(op);
     }
-    if (promotion->lossless) {
-        printf("%s: the other site has no newer data, so nothing is lost\n",
-               site->vm);
+    if (promotion->copy.lossless) {
+        kmr_ctl_plan_note(
+            &op->plan, "The other site has no newer data, so nothing is lost.");
     } else {
-        ask_about_loss(op);
+        plan_loss(op);
     }
+    plan_boot(op);
     g_snprintf(op->record.undo, sizeof(op->record.undo),
                "kemarictl site cancel %s", site->vm);
     return 0;
@@ -266,17 +298,27 @@ static kmr_err claim(struct kmr_ctl_vm *vm, const struct promotion *promotion)
     return require_peer_unchanged(site, &promotion->peer);
 }
 
+static kmr_err prepare_disks(struct kmr_ctl_vm *vm,
+                             struct kmr_ctl_restore *copy)
+{
+    /* A restore's undo point is now older than the other site's writes. */
+    TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_undo_point_forget,
+                               vm->name));
+    if (!copy->name) {
+        return KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_genid_renew,
+                                      vm->name);
+    }
+    TRY(kmr_ctl_restore_stage(vm, copy));
+    TRY(give_up_disks(vm));
+    return kmr_ctl_restore_replace(vm, copy);
+}
+
 static kmr_err take_over(struct kmr_ctl_vm *vm, struct promotion *promotion)
 {
-    int err;
+    TRY(prepare_disks(vm, &promotion->copy));
+    int err = claim(vm, promotion);
 
-    if (promotion->copy.name &&
-        ((err = kmr_ctl_restore_stage(vm, &promotion->copy)) ||
-         (err = give_up_disks(vm)) ||
-         (err = kmr_ctl_restore_replace(vm, &promotion->copy)))) {
-        return err;
-    }
-    if ((err = claim(vm, promotion))) {
+    if (err) {
         QUIETLY(withdraw(vm));
         return err;
     }
@@ -289,15 +331,14 @@ static kmr_err promote(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_site *site = &op->vm.site;
     struct promotion *promotion = op->state;
-    int err;
 
-    if (takes_over(site) && (err = take_over(&op->vm, promotion))) {
-        return err;
+    if (takes_over(site)) {
+        TRY(take_over(&op->vm, promotion));
     }
     op->unfinished = true;
     site->final[0] = '\0';
     TRY(kmr_ctl_site_record_save(&op->vm.cluster, site,
-                                 promotion->lossless
+                                 promotion->copy.lossless
                                      ? KMR_CTL_SITE_PRIMARY
                                      : KMR_CTL_SITE_STANDALONE));
     TRY(kmr_ctl_site_ticket_grant(site->ticket));
@@ -325,9 +366,9 @@ KMR_CTL_COMMAND(site_promote) = {
     .finishes = KMR_CTL_UNFINISHED_PROMOTE | KMR_CTL_UNFINISHED_DEMOTE |
                 KMR_CTL_UNFINISHED_RESTORE,
     .state_size = sizeof(struct promotion),
+    .declares = true,
     .check = check,
     .run = promote,
-    .clear = kmr_ctl_restore_clear, /* for the first member */
 };
 
 /* ---- Its cancellation ---- */
@@ -338,39 +379,37 @@ static kmr_err check_cancel(struct kmr_ctl_operation *op)
         return kmr_ctl_fail(-ENOENT, "%s has no unfinished promotion",
                             op->vm.name);
     }
-    printf(takes_over(&op->vm.site)
-               ? "Plan: the other site keeps the VM. If it is stopped, run "
-                 "there: kemarictl site promote %s\n"
-               : "Plan: this site has the VM already. To give it back, run: "
-                 "kemarictl site demote %s\n",
-           op->vm.name);
+    kmr_ctl_plan_summarize(
+        &op->plan,
+        takes_over(&op->vm.site)
+            ? "the other site keeps the VM. If it is stopped, run "
+              "there: kemarictl site promote %s"
+            : "this site has the VM already. To give it back, run: "
+              "kemarictl site demote %s",
+        op->vm.name);
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_CONFIGURE, .vm = op->vm.name);
     return 0;
 }
 
 static kmr_err cancel(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_site *site = &op->vm.site;
-    int err;
 
-    if (op->vm.resource.restoring[0] &&
-        ((err = give_up_disks(&op->vm)) ||
-         (err = KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster,
-                                       kmr_ctl_vm_resource_set_restoring,
-                                       site->vm, NULL)))) {
-        return err;
+    if (op->vm.resource.restoring[0]) {
+        TRY(give_up_disks(&op->vm));
+        TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster,
+                                   kmr_ctl_vm_resource_set_restoring, site->vm,
+                                   NULL));
     }
     if (op->vm.definition) {
         kmr_ctl_restore_image_remove_unpacked(op->vm.definition->domain);
     }
     /* The promotion may have stored a role, but not published it. */
-    err = takes_over(site)
-              ? withdraw(&op->vm)
-              : kmr_ctl_site_record_save(&op->vm.cluster, site, site->role);
-    if (!err) {
-        printf("%s: this site is %s\n", site->vm,
-               kmr_ctl_site_record_role(site));
-    }
-    return err;
+    TRY(takes_over(site)
+            ? withdraw(&op->vm)
+            : kmr_ctl_site_record_save(&op->vm.cluster, site, site->role));
+    printf("%s: this site is %s\n", site->vm, kmr_ctl_site_record_role(site));
+    return 0;
 }
 
 KMR_CTL_COMMAND(site_cancel) = {
@@ -380,6 +419,7 @@ KMR_CTL_COMMAND(site_cancel) = {
     .summary = "Give up an interrupted promotion",
     .needs = KMR_CTL_NEEDS_SITE,
     .finishes = KMR_CTL_UNFINISHED_PROMOTE,
+    .declares = true,
     .check = check_cancel,
     .run = cancel,
 };

@@ -4,12 +4,13 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "hypervisor/xmltree.h"
 #include "kemarictl/backup/backup.h"
-#include "kemarictl/backup/restore.h"
+#include "kemarictl/backup/site_disks.h"
 #include "kemarictl/backup/site_ticket.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/vm/cib.h"
 #include "storage/sharedfs.h"
 
 static kmr_err set_directory(const char *directory, const char *vm,
@@ -58,17 +59,14 @@ static kmr_err require_two_directories(const struct kmr_ctl_site *site)
 static kmr_err require_own_ticket(const xmlNode *config,
                                   const struct kmr_ctl_site *site)
 {
-    json_auto_t *records = kmr_ctl_site_record_list(config);
-    const json_t *record;
     bool held;
-    size_t i;
 
-    json_array_foreach(records, i, record) {
-        if (kmr_ctl_json_is(record, "ticket", site->ticket) &&
-            !kmr_ctl_json_is(record, "vm", site->vm)) {
+    KMR_INFO_EACH(other, kmr_ctl_site_record_all(config)) {
+        if (g_str_equal(other->ticket, site->ticket) &&
+            !g_str_equal(other->vm, site->vm)) {
             return kmr_ctl_fail(
                 -EEXIST, "the ticket %s belongs to %s; give each VM its own",
-                site->ticket, kmr_ctl_json_str(record, "vm"));
+                site->ticket, other->vm);
         }
     }
     return kmr_ctl_site_ticket_held(site->ticket, false, &held);
@@ -109,6 +107,31 @@ static kmr_err plan_primary(struct kmr_ctl_site *site)
     return 0;
 }
 
+/* Lets the VM run only while this site holds the ticket. */
+static kmr_err require_ticket(xmlNode *config, const struct kmr_ctl_site *site)
+{
+    TRY(kmr_ctl_vm_resource_create(config, site->vm));
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(
+        kmr_ctl_vm_resource_primitive(config, site->vm));
+    const char *id = resource.clone[0] ? resource.clone : resource.id;
+
+    kmr_ctl_cib_put(kmr_xml_child(config, "constraints"),
+                    "<rsc_ticket id='kemari-ticket-%s' rsc='%s' ticket='%s' "
+                    "loss-policy='stop'/>",
+                    id, id, site->ticket);
+    return 0;
+}
+
+static kmr_err assume_setup(xmlNode *config, const void *data)
+{
+    const struct kmr_ctl_site *site = data;
+
+    if (kmr_ctl_site_record_is_primary(site)) {
+        TRY(kmr_ctl_site_ticket_assume_granted(config, site->ticket));
+    }
+    return require_ticket(config, site);
+}
+
 /* Fills in the new record. A repeated setup keeps the role. */
 static kmr_err check(struct kmr_ctl_operation *op)
 {
@@ -117,24 +140,23 @@ static kmr_err check(struct kmr_ctl_operation *op)
     struct kmr_ctl_site *site = &op->vm.site;
     bool primary = site->generation == 0 ? op->vm.resource.enabled
                                          : kmr_ctl_site_record_is_primary(site);
-    int err;
 
     /* A VM whose resource was deleted gets a new one. */
-    if ((op->vm.has_resource || !op->vm.has_site) &&
-        (err = kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_RESOURCE))) {
-        return err;
+    if (op->vm.has_resource || !op->vm.has_site) {
+        TRY(kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_RESOURCE));
     }
     if (site->unconfirmed) {
-        printf(
-            "Plan: the record of %s is trusted, if it has these directories.\n",
-            vm);
+        kmr_ctl_plan_summarize(
+            &op->plan,
+            "the record of %s is trusted, if it has these directories.", vm);
+        KMR_CTL_PLAN(&op->plan, KMR_CTL_CONFIGURE, .vm = vm);
         return 0;
     }
     g_strlcpy(site->vm, vm, sizeof(site->vm));
     if (ticket || !op->vm.has_site) {
         g_strlcpy(site->ticket, ticket ? ticket : vm, sizeof(site->ticket));
     }
-    TRY(kmr_ctl_restore_check_vm(&op->vm));
+    TRY(kmr_ctl_site_disks_check(&op->vm));
     TRY(require_own_ticket(op->vm.cluster.config, site));
     TRY(set_directory(operands[1], vm, site->incoming, sizeof(site->incoming)));
     TRY(set_directory(operands[2], vm, site->outgoing, sizeof(site->outgoing)));
@@ -147,14 +169,16 @@ static kmr_err check(struct kmr_ctl_operation *op)
     if (primary) {
         TRY(plan_primary(site));
     }
-    printf("Plan: this site is %s, and %s needs the ticket %s.\n",
-           kmr_ctl_site_record_role(site), vm, site->ticket);
+    kmr_ctl_plan_summarize(&op->plan,
+                           "this site is %s, and %s needs the ticket %s.",
+                           kmr_ctl_site_record_role(site), vm, site->ticket);
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_CONFIGURE, .vm = vm, .edit = assume_setup,
+                 .data = site);
     return 0;
 }
 
 static kmr_err set_up(struct kmr_ctl_operation *op)
 {
-    struct kmr_ctl_vm_resource *resource = &op->vm.resource;
     struct kmr_ctl_site *site = &op->vm.site;
 
     if (site->unconfirmed) {
@@ -168,17 +192,11 @@ static kmr_err set_up(struct kmr_ctl_operation *op)
     TRY(kmr_ctl_root_dir_make(site->incoming));
     TRY(kmr_ctl_root_dir_make(site->outgoing));
     TRY(require_two_directories(site));
-    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_vm_resource_create,
-                               op->vm.name));
-    TRY(kmr_ctl_vm_update_resource(&op->vm));
     /* Without the ticket, the constraint would stop the guest. */
     if (kmr_ctl_site_record_is_primary(site)) {
         TRY(kmr_ctl_site_ticket_grant(site->ticket));
     }
-    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_site_ticket_require,
-                               site->ticket,
-                               resource->clone[0] ? resource->clone
-                                                  : resource->id));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, require_ticket, site));
     TRY(kmr_ctl_site_record_save(&op->vm.cluster, site, site->role));
     puts("On each host, run: systemctl enable --now kemari-site.timer");
     return 0;
@@ -201,6 +219,7 @@ KMR_CTL_COMMAND(site_setup) = {
     .needs = KMR_CTL_NEEDS_DEFINITION,
     /* To finish another operation, the directories may have to change. */
     .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
+    .declares = true,
     .check = check,
     .run = set_up,
 };

@@ -9,8 +9,8 @@
 #include <glib.h>
 
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/cib.h"
 
@@ -27,21 +27,22 @@ kmr_err kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held)
 {
     const char *option = other ? "-sother" : NULL;
     g_autofree char *name = g_regex_escape_string(ticket, -1);
-    g_autofree char *pattern =
-        g_strdup_printf("^ticket: %s, leader: ([^, ]+).* \\[manual mode\\]$",
-                        name);
-    g_autofree char *list = NULL, *peers = NULL, *error = NULL, *leader = NULL;
-    g_auto(GStrv) parts = NULL;
+    const char *pattern =
+        kmr_ctl_text("^ticket: %s, leader: ([^, ]+).* \\[manual mode\\]$",
+                     name);
+    g_autofree char *list = NULL, *peers = NULL;
 
-    if (CATCH(&error, run(KMR_ARGV("booth", "list", option), &list)) != 0 ||
-        CATCH(&error, run(KMR_ARGV("booth", "peers", option), &peers)) != 0) {
+    if (run(KMR_ARGV("booth", "list", option), &list) != 0 ||
+        run(KMR_ARGV("booth", "peers", option), &peers) != 0) {
         return kmr_ctl_fail(
             -EHOSTDOWN,
             "booth does not answer (%s); check its resource with `pcs status`; "
             "on Linux 6.9 or later, it needs version 1.2",
-            error);
+            kmr_ctl_last_error());
     }
-    parts = g_regex_split_simple(pattern, list, G_REGEX_MULTILINE, 0);
+    g_auto(GStrv) parts =
+        g_regex_split_simple(pattern, list, G_REGEX_MULTILINE, 0);
+
     if (g_strv_length(parts) < 2) {
         return kmr_ctl_fail(
             -ENOENT,
@@ -58,9 +59,8 @@ kmr_err kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held)
             ticket);
     }
     /* A site's peers are all members except itself. */
-    leader = g_strdup_printf(" %s,", parts[1]);
-    *ret_held =
-        g_ascii_strcasecmp(parts[1], "none") != 0 && !strstr(peers, leader);
+    *ret_held = g_ascii_strcasecmp(parts[1], "none") != 0 &&
+                !strstr(peers, kmr_ctl_text(" %s,", parts[1]));
     return 0;
 }
 
@@ -96,21 +96,28 @@ kmr_err kmr_ctl_site_ticket_grant(const char *ticket)
 kmr_err kmr_ctl_site_ticket_revoke(const char *ticket)
 {
     bool held = false;
-    int err = kmr_ctl_site_ticket_held(ticket, false, &held);
 
+    TRY(kmr_ctl_site_ticket_held(ticket, false, &held));
     /* booth would pass the request to the other site, and stop the VM there. */
-    if (err || !held) {
-        return err;
-    }
-    return change(KMR_ARGV("booth", "revoke", ticket), ticket, false);
+    return held ? change(KMR_ARGV("booth", "revoke", ticket), ticket, false)
+                : 0;
 }
 
-kmr_err kmr_ctl_site_ticket_require(xmlNode *config, const char *ticket,
-                                    const char *resource)
+static kmr_err assume(xmlNode *config, const char *ticket, const char *granted)
 {
-    kmr_ctl_cib_put(kmr_xml_child(config, "constraints"),
-                    "<rsc_ticket id='kemari-ticket-%s' rsc='%s' ticket='%s' "
-                    "loss-policy='stop'/>",
-                    resource, resource, ticket);
+    xmlNode *status = kmr_xml_ensure_child(config->parent, "status");
+
+    kmr_ctl_cib_put(kmr_xml_ensure_child(status, "tickets"),
+                    "<ticket_state id='%s' granted='%s'/>", ticket, granted);
     return 0;
+}
+
+kmr_err kmr_ctl_site_ticket_assume_granted(xmlNode *config, const void *ticket)
+{
+    return assume(config, ticket, "true");
+}
+
+kmr_err kmr_ctl_site_ticket_assume_revoked(xmlNode *config, const void *ticket)
+{
+    return assume(config, ticket, "false");
 }

@@ -3,11 +3,8 @@
 #define KMR_KEMARICTL_BACKUP_SITE_TICKET_H
 
 /*
- * Moves a manual ticket with booth(8). The functions block, may be repeated,
- * and follow error.h.
+ * Moves a manual ticket with booth(8). The functions block, and may be repeated.
  */
-
-#include <stdbool.h>
 
 #include <libxml/tree.h>
 
@@ -26,8 +23,11 @@ kmr_err kmr_ctl_site_ticket_grant(const char *ticket);
 /* Revokes the ticket if this site holds it. */
 kmr_err kmr_ctl_site_ticket_revoke(const char *ticket);
 
-/* Lets `resource` run only while this site holds the ticket. */
-kmr_err kmr_ctl_site_ticket_require(xmlNode *config, const char *ticket,
-                                    const char *resource);
+/*
+ * These edit a copy of the CIB as a grant or a revocation of `ticket` would, for
+ * the guard. Other resources than the VM may depend on it, too.
+ */
+kmr_err kmr_ctl_site_ticket_assume_granted(xmlNode *config, const void *ticket);
+kmr_err kmr_ctl_site_ticket_assume_revoked(xmlNode *config, const void *ticket);
 
 #endif

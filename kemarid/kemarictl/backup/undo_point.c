@@ -1,71 +1,77 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Makes and finds the undo points of restores; see undo_point.h. */
+/*
+ * Makes and finds the undo points of restores; see undo_point.h.
+ *
+ * A note of the VM's resource names the last one. A store cannot, because it
+ * misses a restore from another directory, or while it is read-only. But
+ * release 0.3 keeps the name only in the store, so the two must agree.
+ */
 #include "kemarictl/backup/undo_point.h"
 
 #include <errno.h>
 
 #include "kemarictl/backup/backup.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/disk/restore_image.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/nvram.h"
 
-#define LAST "undo" /* This file in a store has a point's name. */
-#define OPTION " --from="
+#define LAST_NOTE "kemari-undo-point"
+#define LAST_FILE "undo"
 
-static kmr_err fill(const struct kmr_ctl_vm *vm, const char *path,
-                    const char *parent, const GPtrArray *images,
-                    uint64_t *bytes)
+static kmr_err write_point(const struct kmr_ctl_vm *vm, const char *store,
+                           const char *parent,
+                           struct kmr_ctl_restore_image **images,
+                           char **ret_path, uint64_t *bytes)
 {
-    int err = kmr_ctl_nvram_fetch(vm);
+    g_autofree char *path = NULL;
 
-    err = err ? err : kmr_ctl_backup_save_domain(vm, path);
-    for (unsigned i = 0; !err && i < images->len; i++) {
-        err = kmr_ctl_restore_image_compare(images->pdata[i], path, parent,
-                                            bytes);
+    TRY(kmr_ctl_backup_store_begin(store, &path));
+    TRY(kmr_ctl_nvram_fetch(vm));
+    TRY(kmr_ctl_backup_save_domain(vm, path));
+    KMR_INFO_EACH(image, images) {
+        TRY(kmr_ctl_restore_image_compare(image, path, parent, bytes));
     }
-    return err;
+    return kmr_ctl_backup_store_commit(path, KMR_CTL_BACKUP_UNDO, parent,
+                                       ret_path);
 }
 
 kmr_err kmr_ctl_undo_point_make(const struct kmr_ctl_vm *vm, const char *store,
-                                const char *parent, const GPtrArray *images,
-                                char **ret_name, uint64_t *ret_bytes)
+                                const char *parent,
+                                struct kmr_ctl_restore_image **images,
+                                const char **ret_name, uint64_t *ret_bytes)
 {
-    g_autofree char *path = NULL, *final = NULL;
+    g_autofree char *path = NULL;
     uint64_t bytes = 0;
-    int err = kmr_ctl_backup_store_begin(store, &path);
+    int err = write_point(vm, store, parent, images, &path, &bytes);
 
-    err = err ? err : fill(vm, path, parent, images, &bytes);
-    err = err ? err
-              : kmr_ctl_backup_store_commit(path, KMR_CTL_BACKUP_UNDO, parent,
-                                            &final);
     if (err) {
         kmr_ctl_backup_store_clean(store);
         return err;
     }
-    *ret_name = g_path_get_basename(final);
+    *ret_name = kmr_ctl_keep(g_path_get_basename(path), g_free);
     *ret_bytes = bytes;
     return 0;
 }
 
 bool kmr_ctl_undo_point_matches(const char *store, const char *name,
-                                const GPtrArray *images)
+                                struct kmr_ctl_restore_image **images)
 {
-    g_autofree char *path = g_build_filename(store, name, NULL);
-    g_auto(GStrv) files = kmr_ctl_root_dir_list(path);
-    unsigned count = 0;
+    g_auto(GStrv) files =
+        kmr_ctl_root_dir_list(kmr_ctl_text("%s/%s", store, name));
+    size_t count = 0;
 
-    for (char **file = files; *file; file++) {
-        count += g_str_has_suffix(*file, KMR_CTL_BACKUP_IMAGE_SUFFIX) ||
-                 g_str_equal(*file, KMR_CTL_BACKUP_NVRAM);
+    KMR_INFO_EACH(file, files) {
+        count += g_str_has_suffix(file, KMR_CTL_BACKUP_IMAGE_SUFFIX) ||
+                 g_str_equal(file, KMR_CTL_BACKUP_NVRAM);
     }
-    for (unsigned i = 0; i < images->len; i++) {
-        if (!g_strv_contains((const char *const *)files,
-                             kmr_ctl_restore_image_file(images->pdata[i]))) {
+    KMR_INFO_EACH(image, images) {
+        if (!kmr_info_contains((const char **)files,
+                               kmr_ctl_restore_image_file(image))) {
             return false;
         }
     }
-    return count == images->len;
+    return count == kmr_info_count(images);
 }
 
 static bool is_point(const char *store, const char *name)
@@ -74,58 +80,72 @@ static bool is_point(const char *store, const char *name)
            kmr_ctl_backup_store_has(store, name);
 }
 
-kmr_err kmr_ctl_undo_point_last(const char *store, char **ret_name)
+kmr_err kmr_ctl_undo_point_last(const struct kmr_ctl_vm *vm, const char *store,
+                                const char **ret_name)
 {
-    g_autofree char *name = NULL;
+    const char *name =
+        kmr_ctl_vm_resource_note(vm->cluster.config, vm->name, LAST_NOTE);
 
     TRY(kmr_ctl_root_dir_check(store, NULL));
-    name = QUIETLY(kmr_ctl_root_dir_read(store, LAST));
-    if (!name || !is_point(store, g_strchomp(name))) {
+    g_autofree char *line = QUIETLY(kmr_ctl_root_dir_read(store, LAST_FILE));
+
+    if (!line || !g_str_equal(g_strchomp(line), name) ||
+        !is_point(store, name)) {
         return kmr_ctl_fail(
             -ENOENT,
-            "%s has no undo point of a last restore; for other backups, use "
-            "`kemarictl backup --list`",
+            "%s has no undo point of the last restore; that may have used "
+            "another directory, or kept whole images as *.before-restore-*; "
+            "for --from, see the names with `kemarictl backup --list`",
             store);
     }
-    *ret_name = g_steal_pointer(&name);
+    *ret_name = kmr_ctl_text("%s", name);
     return 0;
 }
 
-kmr_err kmr_ctl_undo_point_set_last(const char *store, const char *name)
+kmr_err kmr_ctl_undo_point_set_last(xmlNode *config, const char *vm,
+                                    const char *store, const char *name)
 {
-    g_autofree char *line = NULL;
-
-    /* A read-only store must not prevent a restore. */
-    if (!name) {
-        kmr_ctl_root_dir_remove(store, LAST);
-        return 0;
+    if (name) {
+        TRY(kmr_ctl_root_dir_write(store, LAST_FILE,
+                                   kmr_ctl_text("%s\n", name)));
+    } else {
+        /* A read-only store must not prevent a restore. */
+        kmr_ctl_root_dir_remove(store, LAST_FILE);
     }
-    line = g_strconcat(name, "\n", NULL);
-    return kmr_ctl_root_dir_write(store, LAST, line);
+    return kmr_ctl_vm_resource_set_note(config, vm, LAST_NOTE, name);
+}
+
+kmr_err kmr_ctl_undo_point_forget(xmlNode *config, const char *vm)
+{
+    return kmr_ctl_vm_resource_set_note(config, vm, LAST_NOTE, NULL);
+}
+
+const char *kmr_ctl_undo_point_command(const struct kmr_ctl_args *args,
+                                       const char *name)
+{
+    struct kmr_ctl_args undo = *args;
+
+    undo.options[0] = name ? kmr_ctl_text("--from=%s", name) : "--undo";
+    undo.options[1] = NULL;
+    return kmr_ctl_keep(kmr_ctl_command_line(&undo), g_free);
 }
 
 void kmr_ctl_undo_point_advise(struct kmr_ctl_operation *op, const char *name)
 {
-    struct kmr_ctl_args args = *op->args;
-    char *advice = op->record.undo;
-    const size_t size = sizeof(op->record.undo);
-    g_autofree char *line = NULL;
+    const char *line = name ? kmr_ctl_undo_point_command(op->args, name) : "";
 
-    args.options[0] = NULL;
-    line = kmr_ctl_command_line(&args);
-    advice[0] = '\0';
-    KMR_CTL_OPERAND_SET(&op->record, undo_point, name);
     /* The name must fit, because release 0.3 reads it there. */
-    if (name && (size_t)g_snprintf(advice, size, "%s" OPTION "%s", line,
-                                   name) >= size) {
-        g_snprintf(advice, size, "the same command, with" OPTION "%s", name);
+    if (strlen(line) >= sizeof(op->record.undo)) {
+        line = kmr_ctl_text("the same command, with --from=%s", name);
     }
+    g_strlcpy(op->record.undo, line, sizeof(op->record.undo));
+    KMR_CTL_OPERAND_SET(&op->record, undo_point, name);
 }
 
-char *kmr_ctl_undo_point_of(const struct kmr_ctl_unfinished *record,
-                            const char *store)
+const char *kmr_ctl_undo_point_of(const struct kmr_ctl_unfinished *record,
+                                  const char *store)
 {
     const char *name = record->operands.undo_point;
 
-    return *name && is_point(store, name) ? g_strdup(name) : NULL;
+    return *name && is_point(store, name) ? kmr_ctl_text("%s", name) : NULL;
 }

@@ -16,6 +16,7 @@
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/disk_copy.h"
 #include "kemarictl/disk/image_tool.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/free_space.h"
@@ -435,10 +436,24 @@ static kmr_err link_old_file(const struct kmr_ctl_restore_image *image)
     return 0;
 }
 
+kmr_err kmr_ctl_restore_image_create(const struct kmr_ctl_restore_image *image)
+{
+    int dir = image->directory;
+
+    printf("creating %s\n", image->path);
+    /* NFS has no RENAME_NOREPLACE. */
+    if (linkat(dir, image->unpacked, dir, image->name, 0) != 0 ||
+        unlinkat(dir, image->unpacked, 0) != 0 || fsync(dir) != 0) {
+        return kmr_ctl_error_file("create", image->path, -errno);
+    }
+    return 0;
+}
+
 kmr_err kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image)
 {
     int dir = image->directory;
 
+    TRY(kmr_ctl_effect_begin(KMR_CTL_OVERWRITE, image->path));
     printf("replacing %s\n", image->path);
     if (image->rolls_back && !image->variables) {
         return write_differences(image);

@@ -76,7 +76,10 @@ kmr_err kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image);
 kmr_err kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
                                    const char *store, const char *suffix);
 
-/* Puts the backup's data in place. */
+/* Gives the unpacked file its name, which must not exist. */
+kmr_err kmr_ctl_restore_image_create(const struct kmr_ctl_restore_image *image);
+
+/* Puts the backup's data in place. This needs the effect OVERWRITE. */
 kmr_err kmr_ctl_restore_image_replace(
     const struct kmr_ctl_restore_image *image);
 

@@ -11,6 +11,7 @@
 
 #include "common/file.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/client.h"
 
 #define WAIT_MS 2000
@@ -49,27 +50,61 @@ static const char *subject_of(const struct kmr_ctl_args *args)
                : args->command->name;
 }
 
+static bool is_scheduled(void)
+{
+    g_autofree char *login = login_name();
+
+    return !login && getenv("INVOCATION_ID");
+}
+
+const char *kmr_ctl_command_log_author(void)
+{
+    g_autofree char *login = login_name();
+    const char *account = is_scheduled() ? "systemd" : g_get_user_name();
+
+    return kmr_ctl_text("%s ran on %s", login ? login : account,
+                        g_get_host_name());
+}
+
+/* Returns the command as it was typed, without what forwarding has added. */
+static const char *typed_line(const struct kmr_ctl_args *args)
+{
+    struct kmr_ctl_args typed = *args;
+    int count = 0;
+
+    for (const char *const *option = args->options; *option; option++) {
+        if (!g_str_has_prefix(*option, "--forwarded")) {
+            typed.options[count++] = *option;
+        }
+    }
+    typed.options[count] = NULL;
+    g_autofree char *line = kmr_ctl_command_line(&typed);
+
+    return kmr_ctl_text("%s%s", line,
+                        kmr_ctl_command_flag(args, "--accept-data-loss")
+                            ? " --accept-data-loss"
+                            : "");
+}
+
 static void record(const struct kmr_ctl_args *args, const char *vm,
                    const char *state, const char *error)
 {
-    g_autofree char *login = login_name();
-    g_autofree char *line = kmr_ctl_command_line(args);
+    const char *author = kmr_ctl_command_value(args, KMR_CTL_FORWARDED_BY);
     /* A forwarded backup runs in a unit, too, but no timer has started it. */
-    bool scheduled = !login && getenv("INVOCATION_ID") &&
-                     !kmr_ctl_command_flag(args, "--forwarded");
-    g_autofree char *text =
-        g_strdup_printf("%.*s%s%s ran on %s: %s%s%s%s",
-                        error ? (int)MIN(strcspn(error, "\n"), ERROR_MAX) : 0,
-                        error ? error : "", error ? "; " : "",
-                        login       ? login
-                        : scheduled ? "systemd"
-                                    : g_get_user_name(),
-                        g_get_host_name(), line,
-                        kmr_ctl_command_flag(args, "--accept-data-loss")
-                            ? " --accept-data-loss"
-                            : "",
-                        headline ? ". " : "", headline ? headline : "");
+    bool scheduled =
+        is_scheduled() && !kmr_ctl_command_flag(args, "--forwarded");
+    const char *text =
+        kmr_ctl_text("%s: %s", author ? author : kmr_ctl_command_log_author(),
+                     typed_line(args));
 
+    if (error) {
+        text =
+            kmr_ctl_text("%.*s; %s", (int)MIN(strcspn(error, "\n"), ERROR_MAX),
+                         error, text);
+    }
+    if (headline) {
+        text = kmr_ctl_text("%s. %s", text, headline);
+    }
     if (scheduled && strcmp(state, "started") == 0 &&
         (args->command->group == KMR_CTL_GROUP_BACKUP ||
          strcmp(args->command->name, "verify") == 0)) {

@@ -9,6 +9,12 @@
 
 #include "kemarictl/util/command.h"
 
+/* This hidden option gives a forwarded command its author. */
+#define KMR_CTL_FORWARDED_BY "--forwarded-by"
+
+/* Returns "USER ran on NODE" for this process, as a scratch value. */
+const char *kmr_ctl_command_log_author(void);
+
 /* Call this once the checks have passed, with the optional line "Plan: ...". */
 void kmr_ctl_command_log_begin(const struct kmr_ctl_args *args, const char *vm,
                                const char *plan);

@@ -15,6 +15,7 @@
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/unit.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/command_log.h"
 #include "kemarictl/vm/task.h"
 
 #define PREFIX "forward-"
@@ -25,10 +26,11 @@
 #define LINGER_MS 120000u /* The results wait this long for a lost caller. */
 #define RETURN_MS 30000u  /* kemarid may restart in this time. */
 
-#define FORWARD_REQUEST(X, OPTIONAL)                                     \
-    X(id, TEXT)                                                          \
-    OPTIONAL(args, TEXTS) /* Only the first request has these. */        \
-    X(stdout, INT)        /* the bytes that the caller has got so far */ \
+#define FORWARD_REQUEST(X, OPTIONAL)                                      \
+    X(id, TEXT)                                                           \
+    OPTIONAL(args, TEXTS)  /* Only the first request has these. */        \
+    OPTIONAL(author, TEXT) /* Release 0.3 would refuse it among them. */  \
+    X(stdout, INT)         /* the bytes that the caller has got so far */ \
     X(stderr, INT)
 #define FORWARD_REPLY(X, OPTIONAL)                                            \
     X(stdout, TEXT) /* what follows, in Base64, since it need not be UTF-8 */ \
@@ -122,6 +124,20 @@ static const char *read_output(const char *path, const char *name, off_t offset)
     return kmr_ctl_keep(g_base64_encode(data, (gsize)MAX(bytes, 0)), g_free);
 }
 
+static const char **list_args(const struct forward_request *request)
+{
+    const char **args = NULL;
+
+    if (request->has_author) {
+        KMR_CTL_APPEND(args, kmr_ctl_text(KMR_CTL_FORWARDED_BY "=%s",
+                                          request->author));
+    }
+    KMR_INFO_EACH(arg, request->args) {
+        KMR_CTL_APPEND(args, arg);
+    }
+    return args;
+}
+
 static kmr_err forward_run(const struct forward_request *request,
                            struct forward_reply *reply)
 {
@@ -134,7 +150,7 @@ static kmr_err forward_run(const struct forward_request *request,
         return kmr_ctl_fail(-EINVAL, "invalid ID");
     }
     if (request->has_args) {
-        return start(path, request->args);
+        return start(path, list_args(request));
     }
     while (kmr_ctl_wait_next(&wait)) {
         /* In this order, no output can follow the status. */
@@ -202,6 +218,7 @@ static kmr_err start_on(const char *node, const char *id, const char **args)
                                        .args = args,
                                        .has_args = true };
 
+    KMR_INFO_SET(&request, author, kmr_ctl_command_log_author());
     KMR_INFO_EACH(arg, args) {
         if (!g_utf8_validate(arg, -1, NULL)) {
             return kmr_ctl_fail(-EILSEQ, "%s is not UTF-8", arg);

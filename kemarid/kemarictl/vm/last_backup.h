@@ -13,8 +13,26 @@
 
 #include "kemarictl/util/error.h"
 
-/* Records a backup that began at `began`, in a copy of the configuration. */
-kmr_err kmr_ctl_last_backup_set(xmlNode *config, const char *vm, time_t began);
+struct kmr_ctl_last_backup {
+    time_t began;     /* or 0 if none is known */
+    const char *node; /* the only one that is known to see it, or NULL */
+};
+
+/* Records a backup, in a copy of the configuration. */
+kmr_err kmr_ctl_last_backup_set(xmlNode *config, const char *vm,
+                                const struct kmr_ctl_last_backup *backup);
+
+/* Returns the last backup that was made. Its `node` is a scratch value. */
+struct kmr_ctl_last_backup kmr_ctl_last_backup_made(const xmlNode *config,
+                                                    const char *vm);
+
+/* Returns the last one that the list of `online` nodes could restore. */
+struct kmr_ctl_last_backup kmr_ctl_last_backup_available(const xmlNode *config,
+                                                         const char **online,
+                                                         const char *vm);
+
+/* Returns ", only on NODE" as a scratch value, or "". */
+const char *kmr_ctl_last_backup_place(const struct kmr_ctl_last_backup *backup);
 
 /* Returns when the last backup began, or 0 if `config` knows of none. */
 time_t kmr_ctl_last_backup_time(const xmlNode *config, const char *vm);

@@ -18,9 +18,10 @@
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/root_dir.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/cib_rule.h"
+#include "kemarictl/vm/task.h"
 
 #define ATTRIBUTE "kemari-site"
 /* This also finds the meta attribute that release 0.1.0 has stored. */
@@ -135,20 +136,30 @@ static kmr_err refuse_pair(const xmlNode *pair, const char *vm)
                         vm);
 }
 
-json_t *kmr_ctl_site_record_list(const xmlNode *config)
+struct kmr_ctl_site **kmr_ctl_site_record_all(const xmlNode *config)
 {
-    json_t *records = config ? json_array() : NULL;
+    struct kmr_ctl_site **sites = NULL;
 
     KMR_XML_EACH(pair, config, "resources//nvpair[@name='" ATTRIBUTE "']") {
         struct kmr_ctl_site site;
 
         if (parse_pair(pair, &site)) {
-            json_t *record = pack(&site, site.role);
-
-            json_object_set_new(record, "unconfirmed",
-                                json_boolean(site.unconfirmed));
-            json_array_append_new(records, record);
+            KMR_CTL_APPEND_COPY(sites, site);
         }
+    }
+    return sites;
+}
+
+json_t *kmr_ctl_site_record_list(const xmlNode *config)
+{
+    json_t *records = config ? json_array() : NULL;
+
+    KMR_INFO_EACH(site, kmr_ctl_site_record_all(config)) {
+        json_t *record = pack(site, site->role);
+
+        json_object_set_new(record, "unconfirmed",
+                            json_boolean(site->unconfirmed));
+        json_array_append_new(records, record);
     }
     return records;
 }

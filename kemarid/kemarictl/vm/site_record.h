@@ -51,7 +51,10 @@ const char *kmr_ctl_site_record_role(const struct kmr_ctl_site *site);
 /* Returns true if the role lets the VM run. */
 bool kmr_ctl_site_record_is_primary(const struct kmr_ctl_site *site);
 
-/* Returns all records as a new array (docs/interfaces.md), or NULL for NULL. */
+/* Returns all readable records as a scratch list. `config` may be NULL. */
+struct kmr_ctl_site **kmr_ctl_site_record_all(const xmlNode *config);
+
+/* Returns them as a new array (docs/interfaces.md), or NULL for NULL. */
 json_t *kmr_ctl_site_record_list(const xmlNode *config);
 
 /* Gets the record of `vm`. Returns -ENOENT only if there certainly is none. */

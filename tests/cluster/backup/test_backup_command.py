@@ -186,11 +186,12 @@ def test_bad_input_harms_neither_guest_nor_chain(guest):
     fill(guest, 1, 20, 8)
     generation = guest.status()["generation"]
     first = back_up(guest, "node1", "full")
-    pair.assert_kemarictl("node2", f"backup {name} /none", 1, "/none is not")
-    pair.assert_kemarictl("node1", f"backup {name} /none", 1, "/none is not")
+    for node in "node1", "node2":
+        pair.assert_kemarictl(node, f"backup {name} /none", 1,
+                              "on node1, /none is not")
     pair.shell("node1", f"mkdir {small}\n"
                f"mount -t tmpfs -o size=2m,mode=755 x {small}")
-    pair.assert_kemarictl("node1", f"backup {name} {small}", 1,
+    pair.assert_kemarictl("node1", f"backup {name} {small} --local", 1,
                           f"not enough space for {small}/{name}")
     assert not os.listdir(live_path("node1", f"{small}/{name}"))
 

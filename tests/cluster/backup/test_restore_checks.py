@@ -143,7 +143,7 @@ def test_replica_that_changes_after_the_preview_is_spared(guest):
             qemu-io -c 'write -P 1 60M 4k' {guest.image('node2')}"""):
         done = intercept(
             "node1", f"restore {guest.name} {SHARED} --accept-data-loss",
-            "crm_resource", "Stopped",
+            "cibadmin", "kemari-operation",
             f"touch {SHARED}/{gate.name}; until kemarictl status {guest.name} "
             "| grep -q 'node2 was changed'; do sleep 0.2; done")
         gate.touch()
@@ -171,7 +171,7 @@ def test_newer_backup_in_another_directory(guest):
     guest.deploy()
     old = Backup("node1", guest.name)
     guest.write()
-    Backup("node1", guest.name, directory=guest.directory)
+    Backup("node1", guest.name, "--local", guest.directory)
     assert "a newer backup" in preview(guest, "node1", f"--from={old.name}")
     restore("node1", guest.name, status=1, text=f"add --from={old.name}")
 
@@ -220,7 +220,7 @@ def test_nightly_backup_spares_an_unfinished_restore(guest):
     guest.write()
     assert intercept(
         "node1", f"restore {guest.name} {SHARED} --accept-data-loss",
-        "crm_resource", "Stopped", "kill -9 $KEMARICTL; exit").returncode == -9
+        "cibadmin", "Stopped", "kill -9 $KEMARICTL; exit").returncode == -9
     Backup("node1", guest.name, "--full --keep=1")
     restore("node1", guest.name, f"--from={wanted.name}")
     guest.ledger = old_ledger
@@ -255,8 +255,8 @@ def test_canceled_restore_leaves_no_file(guest):
     pair.on("node1", "mount", "--bind", "-o", "ro", store, store)
     done = intercept(
         "node1", f"restore {guest.name} {SHARED} --accept-data-loss",
-        "cibadmin", "modify", f"[ ! -e {guest.directory}/*.kemari-restore ] || "
-                              "{ kill -9 $KEMARICTL; exit; }")
+        "cibadmin", "patch", f"[ ! -e {guest.directory}/*.kemari-restore ] || "
+                             "{ kill -9 $KEMARICTL; exit; }")
     assert "shutting down" in done.stdout and done.returncode == -9
     assert_kemarictl("node1", f"cancel {guest.name}", 0)
     assert "restore" not in pair.on("node1", "ls", guest.directory)

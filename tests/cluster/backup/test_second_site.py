@@ -162,7 +162,7 @@ def test_interrupted_switch_of_sites(sites):
     assert_runs(a, a.guest.ledger)
 
     # Only the final copy can have this write.
-    kill_at(a, "demote", "crm_resource", "Stopped")
+    kill_at(a, "demote", "cibadmin", "Stopped")
     a.guest.write()
     a.guest.stop()
     kill_at(a, "demote", "booth", "revoke")
@@ -228,7 +228,7 @@ def copy_during_a_backup(site):
         kemarictl site sync {VM} >copy & copy=$!
         timeout 60 sh -c 'until grep -qs backup copy; do sleep 0.01; done'
         kill -STOP $copy
-        kemarictl backup {VM} $PWD >backup & backup=$!
+        kemarictl backup {VM} $PWD --local >backup & backup=$!
         timeout 60 sh -c 'until grep -qs waiting backup; do sleep 0.1; done'
         kill -CONT $copy
         wait $copy
@@ -249,7 +249,7 @@ def test_site_that_was_only_isolated(sites):
     xml.write_text(original.replace("</disk>", "</disk>" + b.ledger.DISK.format(
         form="qcow2", path=b.guest.image("node1", 1), target="vdb")))
     b.pair.shell("node1", define)
-    assert_refused(b, FORCE, 1, "vdb is NOT in the backup")
+    assert_refused(b, FORCE, 1, "has other disks")
     assert "has other disks" in b.timer()
     xml.write_text(original)
     b.pair.shell("node1", define)
@@ -299,7 +299,7 @@ def test_canceled_promotion_spares_the_other_site(sites):
     b.run("sync", VM, status=1, text=f"kemarictl site cancel {VM}")
 
     # Only SIGKILL can leave a claim behind.
-    interrupt("cibadmin", "quorum",
+    interrupt("cibadmin", "no-children",
               f"grep -q 'generation.:0' {record} || kill -9 $KEMARICTL")
     assert '"generation":0' not in record.read_text()
     b.pair.assert_kemarictl("node2", f"site cancel {VM}", 0, "is secondary")

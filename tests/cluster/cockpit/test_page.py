@@ -192,6 +192,8 @@ def test_backup(page):
     page.wait("#command", "/proc/none")
     page.wait("#plan", "This is not possible")
     page.type("#directory", "/var/a b")
+    page.wait("#plan", f"would be lost with {NODE}")
+    page.click("#option--local")
     assert f"Back up {VM}: done" in confirm(page)
     assert list(disks.live_path(NODE, "/var/a b").glob(f"{VM}/*/*.qcow2"))
 

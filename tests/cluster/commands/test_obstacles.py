@@ -47,7 +47,7 @@ def test_backup_directory_hangs_during_the_copy(guest):
             &>/dev/null &
         echo $! >pid
         until mountpoint -q /run/backup; do kill -0 $!; sleep 0.1; done""")
-    command = f"backup {guest.name} /run/backup"
+    command = f"backup {guest.name} /run/backup --local"
     try:
         done = cluster.in_node("node1", "bash", "-c", f"""
             kemarictl {command} &>/run/fuse/log &

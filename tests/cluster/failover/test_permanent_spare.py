@@ -74,7 +74,7 @@ def test_fault_of_the_spare_costs_no_standby(vm, before, fault):
 def test_change_of_a_disk_replaces_the_spare(vm, before):
     assert_kemarictl(vm.primary, "grow vm0 vda 2G", 0)
     spares.wait(unlike=before)
-    assert_kemarictl(vm.primary, "backup vm0 /var/backups", 0)
+    assert_kemarictl(vm.primary, "backup vm0 /var/backups --local", 0)
     assert_kemarictl(vm.primary, "drill vm0", 0)
     assert_kemarictl(vm.primary, "verify vm0", 0, "the replicas are equal")
 

@@ -11,6 +11,13 @@ def properties(host, unit):
                 ssh.run(host, f"systemctl show {unit}").splitlines())
 
 
+def allow_local_backups(host):
+    directory = "/etc/systemd/system/kemari-backup.service.d"
+    ssh.run(host, f"mkdir -p {directory} && cat >{directory}/local.conf && "
+            "systemctl daemon-reload",
+            '[Service]\nEnvironment="OPTIONS=--keep=3 --local"\n')
+
+
 def fire_timer(host, name):
     """Lets a timer elapse early. Returns the log of its successful service."""
     def finished():

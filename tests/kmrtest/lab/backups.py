@@ -69,16 +69,20 @@ def intercept(node, command, program, word, action="kill -9 $KEMARICTL"):
     """Runs `kemarictl command`, and returns a CompletedProcess.
 
     The shell command `action` precedes each call of `program` that has `word`
-    in its arguments.
+    in its arguments, or in the patch that it gives to cibadmin.
     """
     if program.startswith("qemu-"):  # The action needs root's privileges.
         program, word = "setpriv", f"{program}*{word}"
     directory = f"{base.SHARED}/{uuid.uuid4()}"
     outside(directory).mkdir()
     wrapper = outside(directory) / program
-    wrapper.write_text(f"#!/bin/sh\nPATH=${{PATH#*:}}\n"
-                       f"case $* in *{word}*) {action} ;; esac\n"
-                       f'exec {program} "$@"\n')
+    wrapper.write_text(f"""#!/bin/sh
+        PATH=${{PATH#*:}}
+        [ "$1" != --patch ] || patch=$(cat)
+        case "$* $patch" in *{word}*) {action} ;; esac
+        [ "$1" = --patch ] || exec {program} "$@"
+        printf %s "$patch" | {program} "$@"
+        """)
     wrapper.chmod(0o755)
     return cluster.in_node(
         node, "sh", "-c",

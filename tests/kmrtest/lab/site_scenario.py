@@ -102,8 +102,9 @@ class Scenario:
     def back_up(self, directory="/var/backups"):
         """Makes a full backup while the guest writes. verify() judges it."""
         began_us = now_us()
-        printed = admin.run(f"kemarictl backup vm0 {directory} --full 2>&1",
-                            self.primary)
+        printed = admin.run(
+            f"kemarictl backup vm0 {directory} --full --local 2>&1",
+            self.primary)
         path = re.search(r"backed up to (\S+)", printed)[1]
         packed = pair.shell(self.primary, f"""
             cd {path}
