@@ -140,7 +140,8 @@ static void print_spares(struct kmr_info_pair **pairs)
     }
 }
 
-static void print_vms(const xmlNode *config, struct kmr_info_pair **pairs)
+static void print_vms(const struct kmr_ctl_cluster *cluster,
+                      struct kmr_info_pair **pairs)
 {
     print_family("kemari_vm_state", "gauge",
                  "Whether the VM is in this state.");
@@ -205,7 +206,7 @@ static void print_vms(const xmlNode *config, struct kmr_info_pair **pairs)
     print_verify(pairs);
     PRINT_EACH(pair, pairs, "kemari_vm_backup_timestamp_seconds", "gauge",
                "Time when the last successful backup began, or 0.",
-               kmr_ctl_last_backup_time(config, pair->name));
+               kmr_ctl_last_backup_available(cluster, pair->name).began);
     print_family("kemari_vm_freeze_seconds", "summary",
                  "Time for which a checkpoint pauses the guest, over the last "
                  "1024 checkpoints.");
@@ -344,7 +345,7 @@ static void print_cluster(const struct kmr_ctl_cluster *cluster,
     print_state_usage();
     facts->health = kmr_info_health_read(kmr_ctl_task_pool(), health);
     kmr_ctl_hosts_diagnose(facts, kmr_ctl_critical_nodes_query_votes());
-    print_vms(cluster->config, pairs);
+    print_vms(cluster, pairs);
     print_sites(cluster->config);
     print_operations(facts->operations);
     print_conditions(status->diagnosis);

@@ -105,10 +105,11 @@ static void annotate_pair(const struct kmr_ctl_facts *facts,
     if (pair->stale || (!facts->status->quorate && !vm->wanted)) {
         pair->state = "unknown";
     }
-    KMR_INFO_SET(pair, note, kmr_ctl_summary_note(facts->config, pair));
+    KMR_INFO_SET(pair, note, kmr_ctl_summary_note(facts->cluster, pair));
     KMR_INFO_SET(pair, target, targets[vm->target]);
-    KMR_INFO_SET(pair, last_backup,
-                 kmr_ctl_last_backup_time(facts->config, pair->name));
+    KMR_INFO_SET(
+        pair, last_backup,
+        kmr_ctl_last_backup_available(facts->cluster, pair->name).began);
 }
 
 /* The VMs that are not protected explain any other outage. */

@@ -226,14 +226,14 @@ static void print_transport(const struct kmr_info_pair *pair)
 }
 
 /* The first line is like "vm0: protected since 14:02:11 (node1 -> node2)". */
-static void print_details(const xmlNode *config,
+static void print_details(const struct kmr_ctl_cluster *cluster,
                           const struct kmr_info_pair *pair)
 {
     const char *primary = pair->primary.node;
     const char *standby = pair->standby.node;
     const char *unmanaged = pair->unmanaged_on;
     const char *name = kmr_ctl_domain_name(pair->name);
-    const char *backup = kmr_ctl_summary_backup_age(config, pair->name);
+    const char *backup = kmr_ctl_summary_backup_age(cluster, pair->name);
 
     printf("%s: %s", name, state_of(pair));
     if (has_progress(pair)) {
@@ -313,7 +313,7 @@ static const char *label_of(const struct kmr_info_pair *pair)
     return width_of(name) <= width_of(pair->name) ? name : pair->name;
 }
 
-static struct row row_of(const xmlNode *config,
+static struct row row_of(const struct kmr_ctl_cluster *cluster,
                          const struct kmr_info_pair *pair)
 {
     bool is_ok = kmr_ctl_root_cause_verdict(pair->diagnosis) == KMR_CTL_OK;
@@ -330,8 +330,8 @@ static struct row row_of(const xmlNode *config,
                     : "",
         [SINCE] = since_of(pair),
         /* What is not OK has more room below the table. */
-        [NOTE] =
-            is_ok ? kmr_ctl_summary_note(config, pair) : pair->diagnosis[0]->id,
+        [NOTE] = is_ok ? kmr_ctl_summary_note(cluster, pair)
+                       : pair->diagnosis[0]->id,
     } };
 }
 
@@ -356,7 +356,8 @@ static void print_row(const int *widths, const struct row *row, bool is_title)
     }
 }
 
-static void print_rows(const xmlNode *config, struct kmr_info_pair **pairs)
+static void print_rows(const struct kmr_ctl_cluster *cluster,
+                       struct kmr_info_pair **pairs)
 {
     struct row titles = { { "VM", "STATE", "RUNS ON", "STANDBY", "LAG", "SINCE",
                             "NOTE" } };
@@ -365,7 +366,7 @@ static void print_rows(const xmlNode *config, struct kmr_info_pair **pairs)
 
     KMR_CTL_APPEND(rows, &titles);
     KMR_INFO_EACH(pair, pairs) {
-        struct row row = row_of(config, pair);
+        struct row row = row_of(cluster, pair);
 
         KMR_CTL_APPEND_COPY(rows, row);
     }
@@ -390,7 +391,7 @@ static enum kmr_ctl_verdict print_table(const struct kmr_ctl_facts *facts,
     kmr_ctl_summary_print(kmr_ctl_pair_status_verdict_text(summary.verdict),
                           summary.text);
     if (pairs) {
-        print_rows(facts->config, pairs);
+        print_rows(facts->cluster, pairs);
     }
     if (deleted > 0) {
         printf("(%zu without a resource not shown; use --all)\n", deleted);
@@ -432,7 +433,7 @@ static int print_text(const struct kmr_ctl_facts *facts, bool all)
     if (!pair) {
         return explain_unknown(facts, facts->focus);
     }
-    print_details(facts->config, pair);
+    print_details(facts->cluster, pair);
     print_sites(facts->config, pair->name);
     kmr_ctl_diagnosis_text_print(pair->diagnosis,
                                  (struct kmr_info_pair *[]){ pair, NULL });
@@ -449,7 +450,9 @@ static void print_full(const struct kmr_ctl_facts *facts,
     KMR_INFO_EACH(pair, facts->status->pairs) {
         if (!facts->focus || g_str_equal(pair->name, facts->focus)) {
             KMR_INFO_SET(pair, last_backup,
-                         kmr_ctl_last_backup_time(facts->config, pair->name));
+                         kmr_ctl_last_backup_available(facts->cluster,
+                                                       pair->name)
+                             .began);
             KMR_CTL_APPEND(status.pairs, pair);
         }
     }

@@ -13,16 +13,19 @@
 
 /* ---- One VM ---- */
 
-const char *kmr_ctl_summary_backup_age(const xmlNode *config, const char *vm)
+const char *kmr_ctl_summary_backup_age(const struct kmr_ctl_cluster *cluster,
+                                       const char *vm)
 {
-    time_t began = kmr_ctl_last_backup_time(config, vm);
+    auto last = kmr_ctl_last_backup_available(cluster, vm);
     char age[32];
 
-    kmr_ctl_timestamp_age(began, age, sizeof(age));
-    return began != 0 ? kmr_ctl_text("%s", age) : NULL;
+    kmr_ctl_timestamp_age(last.began, age, sizeof(age));
+    return last.began != 0
+               ? kmr_ctl_text("%s%s", age, kmr_ctl_last_backup_place(&last))
+               : NULL;
 }
 
-const char *kmr_ctl_summary_note(const xmlNode *config,
+const char *kmr_ctl_summary_note(const struct kmr_ctl_cluster *cluster,
                                  const struct kmr_info_pair *pair)
 {
     const struct kmr_info_instance *spare = &pair->spare;
@@ -48,7 +51,7 @@ const char *kmr_ctl_summary_note(const xmlNode *config,
     if (kmr_ctl_pair_status_lacks_spare(pair)) {
         return kmr_ctl_text("no spare%s%s", *reason ? ": " : "", reason);
     }
-    const char *age = kmr_ctl_summary_backup_age(config, pair->name);
+    const char *age = kmr_ctl_summary_backup_age(cluster, pair->name);
 
     return age ? kmr_ctl_text("backed up %s", age) : "";
 }

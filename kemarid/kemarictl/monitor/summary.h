@@ -31,10 +31,11 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_ctl_facts *facts,
 void kmr_ctl_summary_print(const char *verdict, const char *text);
 
 /* Returns the most important remark on a VM, or "", as a scratch value. */
-const char *kmr_ctl_summary_note(const xmlNode *config,
+const char *kmr_ctl_summary_note(const struct kmr_ctl_cluster *cluster,
                                  const struct kmr_info_pair *pair);
 
 /* Returns the age of the last backup as a scratch value, or NULL. */
-const char *kmr_ctl_summary_backup_age(const xmlNode *config, const char *vm);
+const char *kmr_ctl_summary_backup_age(const struct kmr_ctl_cluster *cluster,
+                                       const char *vm);
 
 #endif

@@ -6,7 +6,6 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/timestamp.h"
-#include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/vm/unfinished.h"
 
@@ -57,14 +56,6 @@ json_t *kmr_ctl_unfinished_cached(void)
 {
     kmr_ctl_former();
     return operations;
-}
-
-bool kmr_ctl_last_backup_age(const char *vm, char *ret_text, size_t size)
-{
-    time_t began = kmr_ctl_last_backup_get(vm);
-
-    kmr_ctl_timestamp_age(began, ret_text, size);
-    return began != 0;
 }
 
 kmr_err kmr_ctl_cib_read(struct kmr_ctl_cib *cib)

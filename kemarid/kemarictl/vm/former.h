@@ -25,7 +25,6 @@ const xmlNode *kmr_ctl_pacemaker_section(const char *name);
 const struct kmr_ctl_cluster *kmr_ctl_former(void);
 json_t *kmr_ctl_site_record_cached(void);
 json_t *kmr_ctl_unfinished_cached(void);
-bool kmr_ctl_last_backup_age(const char *vm, char *ret_text, size_t size);
 
 #define kmr_ctl_pacemaker_is_down_on(node) \
     kmr_ctl_pacemaker_is_down(kmr_ctl_former(), node)
@@ -34,8 +33,6 @@ bool kmr_ctl_last_backup_age(const char *vm, char *ret_text, size_t size);
     kmr_ctl_pacemaker_target_of(kmr_ctl_former(), pair)
 #define kmr_ctl_pacemaker_fencing_is_disabled() \
     kmr_ctl_pacemaker_lacks_fencing(kmr_ctl_former())
-#define kmr_ctl_last_backup_get(vm) \
-    kmr_ctl_last_backup_time(kmr_ctl_former()->config, vm)
 
 #define kmr_ctl_pair_status_is_deleted(pair) \
     kmr_ctl_pacemaker_is_deleted(kmr_ctl_former(), pair)

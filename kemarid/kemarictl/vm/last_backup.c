@@ -48,23 +48,18 @@ struct kmr_ctl_last_backup kmr_ctl_last_backup_made(const xmlNode *config,
     return local.began >= shared.began ? local : shared;
 }
 
-struct kmr_ctl_last_backup kmr_ctl_last_backup_available(const xmlNode *config,
-                                                         const char **online,
-                                                         const char *vm)
+struct kmr_ctl_last_backup kmr_ctl_last_backup_available(
+    const struct kmr_ctl_cluster *cluster, const char *vm)
 {
-    auto last = kmr_ctl_last_backup_made(config, vm);
+    auto last = kmr_ctl_last_backup_made(cluster->config, vm);
 
-    return !last.node || kmr_info_contains(online, last.node)
-               ? last
-               : read_note(config, vm, SHARED_NOTE);
+    if (last.node && !kmr_info_contains(cluster->status->nodes, last.node)) {
+        return read_note(cluster->config, vm, SHARED_NOTE);
+    }
+    return last;
 }
 
 const char *kmr_ctl_last_backup_place(const struct kmr_ctl_last_backup *backup)
 {
     return backup->node ? kmr_ctl_text(", only on %s", backup->node) : "";
-}
-
-time_t kmr_ctl_last_backup_time(const xmlNode *config, const char *vm)
-{
-    return kmr_ctl_last_backup_made(config, vm).began;
 }

@@ -9,9 +9,7 @@
 
 #include <time.h>
 
-#include <libxml/tree.h>
-
-#include "kemarictl/util/error.h"
+#include "kemarictl/vm/cluster.h"
 
 struct kmr_ctl_last_backup {
     time_t began;     /* or 0 if none is known */
@@ -26,17 +24,11 @@ kmr_err kmr_ctl_last_backup_set(xmlNode *config, const char *vm,
 struct kmr_ctl_last_backup kmr_ctl_last_backup_made(const xmlNode *config,
                                                     const char *vm);
 
-/* Returns the last one that the list of `online` nodes could restore. */
-struct kmr_ctl_last_backup kmr_ctl_last_backup_available(const xmlNode *config,
-                                                         const char **online,
-                                                         const char *vm);
+/* Returns the last one that is not on an offline node alone. */
+struct kmr_ctl_last_backup kmr_ctl_last_backup_available(
+    const struct kmr_ctl_cluster *cluster, const char *vm);
 
 /* Returns ", only on NODE" as a scratch value, or "". */
 const char *kmr_ctl_last_backup_place(const struct kmr_ctl_last_backup *backup);
-
-/* Returns when the last backup began, or 0 if `config` knows of none. */
-time_t kmr_ctl_last_backup_time(const xmlNode *config, const char *vm);
-
-#include "kemarictl/vm/former.h"
 
 #endif
