@@ -107,7 +107,8 @@ static void compare_cpus(struct kmr_ctl_facts *facts)
             baseline
                 ? kmr_ctl_text("use their common model in the domain XML: %s",
                                baseline)
-                : "give the guests a common model, which `virsh cpu-baseline` computes");
+                : "give the guests a common model, which "
+                  "`virsh cpu-baseline` computes");
 }
 
 /* The memory in use includes the standbys. */
