@@ -507,7 +507,10 @@ static int show(const struct kmr_ctl_args *args,
     if (err < 0) {
         return err;
     }
-    *ret_verdict = kmr_ctl_error_report(err);
+    *ret_verdict = err;
+    if (err) {
+        fprintf(stderr, "%s\n", kmr_ctl_last_error());
+    }
 
     struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(cluster);
 
