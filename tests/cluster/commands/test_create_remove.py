@@ -216,7 +216,7 @@ def test_rename_keeps_the_replicas_state(guest):
     assert not any(pair.output(node, "pgrep -f [g]uest=www,")
                    for node in ledger.NODES)
     pacemaker.disable("www-clone")
-    kill(rename, "cibadmin", "status//lrm_resource")
+    kill(rename, "cibadmin", "/cib/status/")
     faults.systemctl("node3", "restart", "kemarid")
     pair.wait_for_output("node2", f"kemarictl {rename}", f"{old} is now www")
 
