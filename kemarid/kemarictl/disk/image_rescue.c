@@ -80,30 +80,12 @@ static kmr_err copy_to(int from, const char *path, const char **ret_path)
     return 0;
 }
 
-/* Gets the record of the open image `name`, if that is the file `from`. */
-static kmr_err find_record(struct kmr_ctl_replica_history *history,
-                           const char *name, int from,
-                           struct kmr_ctl_image **ret_image)
-{
-    struct kmr_ctl_image *image =
-        kmr_ctl_replica_images_find(history->images, name);
-
-    if (!history->meta.open || !image ||
-        image->id != kmr_imagewatch_stat(KMR_CTL_FD_PATH(from)).id) {
-        return kmr_ctl_fail(-ESTALE,
-                            "that file is not the replica's open image %s",
-                            name);
-    }
-    *ret_image = image;
-    return 0;
-}
-
 kmr_err kmr_ctl_image_rescue(const char *vm, const char *name, const char *from,
                              const char **ret_path)
 {
     KMR_CTL_FD_AUTO int fd = open(from, O_RDONLY | O_CLOEXEC);
-    struct kmr_ctl_replica_history history;
-    struct kmr_ctl_image *image = NULL;
+    struct kmr_ctl_replica_history history = {};
+    struct kmr_ctl_image *image;
     struct stat file;
 
     *ret_path = NULL;
@@ -114,7 +96,13 @@ kmr_err kmr_ctl_image_rescue(const char *vm, const char *name, const char *from,
         return 0;
     }
     TRY(kmr_ctl_replica_history_lock(vm, LOCK_TIMEOUT_MS, &history));
-    TRY(find_record(&history, name, fd, &image));
+    image = kmr_ctl_replica_images_find(history.images, name);
+    if (!history.meta.open || !image ||
+        image->id != kmr_imagewatch_stat(KMR_CTL_FD_PATH(fd)).id) {
+        return kmr_ctl_fail(-ESTALE,
+                            "that file is not the replica's open image %s",
+                            name);
+    }
     wait_for_late_writes(fd);
     TRY(copy_to(fd, image->path, ret_path));
     kmr_ctl_replica_images_stamp_at(image, *ret_path,

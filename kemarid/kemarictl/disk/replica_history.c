@@ -199,7 +199,7 @@ static kmr_err swap_files(const char *vm, const char *other, const char *suffix)
  */
 static kmr_err take(struct kmr_ctl_replica_history *history, const char *former)
 {
-    struct kmr_ctl_replica_history other;
+    struct kmr_ctl_replica_history other = {};
 
     TRY(kmr_ctl_replica_history_lock(former, FOLLOW_TIMEOUT_MS, &other));
     if (other.meta.open) {
@@ -227,7 +227,7 @@ kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
     }
     for (char **name = kmr_ctl_replica_history_others(history->vm); *name;
          name++) {
-        struct kmr_ctl_replica_history other;
+        struct kmr_ctl_replica_history other = {};
 
         if (QUIETLY(kmr_ctl_replica_history_read(*name, &other)) != 0 ||
             !shares_image(&other, domain)) {
@@ -255,7 +255,7 @@ kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
 static kmr_err set_mark(const char *vm, struct kmr_ctl_restore_mark mark)
 {
     KMR_CTL_SCRATCH_SCOPE;
-    struct kmr_ctl_replica_history history;
+    struct kmr_ctl_replica_history history = {};
 
     TRY(kmr_ctl_replica_history_lock(vm, RESTORE_TIMEOUT_MS, &history));
     history.restore = mark;

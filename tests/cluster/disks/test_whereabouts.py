@@ -82,7 +82,8 @@ def test_stale_origin_does_not_boot_under_a_new_name(guest):
     old, guest.name = guest.name, f"{guest.name}b"
     guest.resource = f"{guest.name}-clone"
     pair.shell("node1", f"""
-        kemarictl dumpxml {old} | sed s/'>{old}<'/'>{guest.name}<'/ >/run/new.xml
+        kemarictl dumpxml {old} >/run/new.xml
+        sed -i s/'>{old}<'/'>{guest.name}<'/ /run/new.xml
         kemarictl undefine {old}; kemarictl define /run/new.xml
         kemarictl start {guest.name}""")
     assert guest.wait_running() != "node1"
@@ -122,7 +123,7 @@ def test_half_restored_replica_is_neither_offered_nor_kept(guest):
     restore = f"restore {guest.name} {base.SHARED} --accept-data-loss"
     done = intercept(
         first, f"{restore} >/run/out", "qemu-nbd", "",
-        "! grep -q 'replacing.*disk1' /run/out || { kill -9 $KEMARICTL; exit; }")
+        "grep -q 'replacing.*disk1' /run/out && { kill -9 $KEMARICTL; exit; }")
     assert done.returncode in (-9, 137), done.stderr
     guest.wait("to know", lambda: replica_on(guest, first).get("half_restored"))
     assert not replica_on(guest, first)["choices"]
