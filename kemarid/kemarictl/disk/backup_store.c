@@ -132,9 +132,9 @@ bool kmr_ctl_backup_store_is_name(const char *text)
 /* The file may have been saved by an editor. */
 char *kmr_ctl_backup_store_label(const char *store, const char *name)
 {
-    g_autofree char *path = g_build_filename(store, name, NULL);
     g_autofree char *text =
-        QUIETLY(kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_LABEL));
+        QUIETLY(kmr_ctl_root_dir_read(kmr_ctl_text("%s/%s", store, name),
+                                      KMR_CTL_BACKUP_LABEL));
     const char *line = text;
 
     if (!text) {
@@ -155,8 +155,8 @@ char *kmr_ctl_backup_store_newest(const char *store)
 
 time_t kmr_ctl_backup_store_time(const char *store, const char *name)
 {
-    g_autofree char *path = g_build_filename(store, name, NULL);
-    g_autofree char *text = QUIETLY(kmr_ctl_root_dir_read(path, BEGAN));
+    g_autofree char *text = QUIETLY(
+        kmr_ctl_root_dir_read(kmr_ctl_text("%s/%s", store, name), BEGAN));
 
     return text ? (time_t)MIN(g_ascii_strtoull(text, NULL, 10), G_MAXUINT32)
                 : 0;
@@ -222,9 +222,7 @@ char *kmr_ctl_backup_store_parent(const char *store, const char *name)
 
 kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name)
 {
-    g_autofree char *path = g_build_filename(store, name, NULL);
-
-    return kmr_ctl_backup_sums_verify(path);
+    return kmr_ctl_backup_sums_verify(kmr_ctl_text("%s/%s", store, name));
 }
 
 /* The header tells only whether there is a backing image, and not which one. */
@@ -232,22 +230,17 @@ kmr_err kmr_ctl_backup_store_chain(const char *path, const char *target,
                                    struct kmr_ctl_chain **ret_chain,
                                    uint64_t *ret_bytes)
 {
-    g_autofree char *file =
-        g_strdup_printf("%s/%s" KMR_CTL_BACKUP_IMAGE_SUFFIX, path, target);
+    const char *file =
+        kmr_ctl_text("%s/%s" KMR_CTL_BACKUP_IMAGE_SUFFIX, path, target);
     int fd = kmr_ctl_root_dir_open(path, basename(file));
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain =
         kmr_ctl_chain_new(fd, file, "qcow2");
     g_autofree char *parent = NULL;
-    char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image image;
 
     TRY(MIN(fd, 0));
     TRY(kmr_ctl_backup_sums_parent(path, &parent));
-    int err = kmr_image_inspect(file, "qcow2", 0, &image, why);
-
-    if (err) {
-        return kmr_ctl_fail(err, "%s", why);
-    }
+    TRY(kmr_ctl_chain_inspect(file, "qcow2", 0, &image));
     if (image.has_backing && !parent) {
         return kmr_ctl_fail(-EBADMSG, "%s is damaged: it names a backing image",
                             file);
@@ -283,7 +276,6 @@ kmr_err kmr_ctl_backup_store_begin(const char *store, char **ret_path)
     g_autofree char *path = NULL;
     unsigned count = g_strv_length(names);
     time_t now = time(NULL);
-    g_autofree char *began = g_strdup_printf("%lld\n", (long long)now);
     struct tm tm = { 0 };
     char name[32];
 
@@ -299,7 +291,8 @@ kmr_err kmr_ctl_backup_store_begin(const char *store, char **ret_path)
     TRY(kmr_ctl_root_dir_make(store));
     TRY(kmr_ctl_root_dir_make(path));
     TRY(kmr_ctl_backup_sums_write_format(path));
-    TRY(kmr_ctl_root_dir_write(path, BEGAN, began));
+    TRY(kmr_ctl_root_dir_write(path, BEGAN,
+                               kmr_ctl_text("%lld\n", (long long)now)));
     *ret_path = g_steal_pointer(&path);
     return 0;
 }
@@ -332,8 +325,7 @@ static bool is_intact(const char *store, const char *name)
 /* A label that cannot be read now still protects its backup. */
 static bool has_label(const char *store, const char *name)
 {
-    g_autofree char *path =
-        g_build_filename(store, name, KMR_CTL_BACKUP_LABEL, NULL);
+    const char *path = kmr_ctl_text("%s/%s/" KMR_CTL_BACKUP_LABEL, store, name);
 
     return access(path, F_OK) == 0 || errno != ENOENT;
 }
@@ -399,10 +391,9 @@ kmr_err kmr_ctl_backup_store_prune(const char *store, unsigned keep)
     TRY(check_all_formats(store, names));
     expired = list_expired(store, names, keep, true);
     for (char **name = expired; *name; name++) {
-        g_autofree char *partial = g_strconcat(*name, PARTIAL, NULL);
-
         printf("removing %s/%s\n", store, *name);
-        TRY(kmr_ctl_root_dir_rename(store, *name, partial));
+        TRY(kmr_ctl_root_dir_rename(store, *name,
+                                    kmr_ctl_text("%s" PARTIAL, *name)));
     }
     /* Another site may be writing its next backup. */
     remove_matching(store, KMR_CTL_BACKUP_NAME_PATTERN "\\" PARTIAL "$");

@@ -31,7 +31,7 @@ kmr_err kmr_ctl_backup_sums_write_format(const char *path)
 /* The checksums reveal a file FORMAT that is lost or unreadable. */
 kmr_err kmr_ctl_backup_sums_check_format(const char *path)
 {
-    g_autofree char *what = g_strconcat("the backup ", path, NULL);
+    const char *what = kmr_ctl_text("the backup %s", path);
     g_autofree char *version = QUIETLY(kmr_ctl_root_dir_read(path, FORMAT));
 
     return kmr_ctl_format_check(what, version ? g_strchomp(version) : NULL,
@@ -47,17 +47,14 @@ static kmr_err add_sum(GString *sums, const char *directory, const char *name)
     guchar digest[DIGEST_LENGTH / 2];
     gnutls_hash_hd_t hash;
     g_autofree char *label = g_strconcat("checksumming ", path, NULL);
-    int fd = kmr_ctl_root_dir_open(above, basename(path)), err;
+    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(above, basename(path));
     uint64_t done = 0;
     struct stat status;
     ssize_t bytes;
 
-    if (fd < 0) {
-        return fd;
-    }
+    TRY(MIN(fd, 0));
     /* GLib's SHA-256 does not use the CPU's instructions for it. */
     if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
-        close(fd);
         return kmr_ctl_error_file("checksum", path, -ENOTSUP);
     }
     while ((bytes = read(fd, buffer, sizeof(buffer))) > 0) {
@@ -67,8 +64,8 @@ static kmr_err add_sum(GString *sums, const char *directory, const char *name)
             kmr_ctl_progress_bytes(label, done, (uint64_t)status.st_size);
         }
     }
-    err = bytes < 0 ? kmr_ctl_error_file("read", path, -errno) : 0;
-    close(fd);
+    int err = bytes < 0 ? kmr_ctl_error_file("read", path, -errno) : 0;
+
     gnutls_hash_deinit(hash, digest);
     for (size_t i = 0; i < sizeof(digest); i++) {
         g_string_append_printf(sums, "%02x", digest[i]);
@@ -88,32 +85,34 @@ static kmr_err read_sums(const char *path, GStrv *ret_lines, char **ret_parent)
         full ? ""
              : "\\w{64}  \\.\\./" KMR_CTL_BACKUP_NAME_PATTERN "/" SUMS "\n",
         "(\\w{64}  [\\w.-]+\n)+\\w{64}  " KMR_CTL_BACKUP_DOMAIN "\n\\z", NULL);
-    g_autofree char *text = NULL, *link = NULL, *parent = NULL;
-    g_auto(GStrv) lines = NULL;
 
     TRY(kmr_ctl_backup_sums_check_format(path));
-    text = kmr_ctl_root_dir_read(path, SUMS);
+    g_autofree char *text = kmr_ctl_root_dir_read(path, SUMS);
+
     if (!text) {
         return -EBADMSG;
     }
-    if (g_regex_match_simple(pattern, text, G_REGEX_ANCHORED | G_REGEX_RAW,
-                             0)) {
-        lines = g_strsplit(g_strchomp(text), "\n", 0);
-        link = g_path_get_dirname(lines[0] + DIGEST_LENGTH + strlen("  "));
-        parent = full ? NULL : g_canonicalize_filename(link, path);
-    }
-    /* A parent is older, so a chain has no cycle. */
-    if (!lines || (parent && strcmp(basename(parent), basename(path)) >= 0)) {
+    if (!g_regex_match_simple(pattern, text, G_REGEX_ANCHORED | G_REGEX_RAW,
+                              0)) {
         return kmr_ctl_fail(-EBADMSG, "%s/" SUMS " is damaged", path);
     }
-    *ret_lines = g_steal_pointer(&lines);
+    char **lines = kmr_ctl_split(g_strchomp(text), "\n");
+    g_autofree char *link =
+        g_path_get_dirname(lines[0] + DIGEST_LENGTH + strlen("  "));
+    g_autofree char *parent = full ? NULL : g_canonicalize_filename(link, path);
+
+    /* A parent is older, so a chain has no cycle. */
+    if (parent && strcmp(basename(parent), basename(path)) >= 0) {
+        return kmr_ctl_fail(-EBADMSG, "%s/" SUMS " is damaged", path);
+    }
+    *ret_lines = lines;
     *ret_parent = g_steal_pointer(&parent);
     return 0;
 }
 
 kmr_err kmr_ctl_backup_sums_parent(const char *path, char **ret_parent)
 {
-    g_auto(GStrv) lines = NULL;
+    char **lines = NULL;
 
     return read_sums(path, &lines, ret_parent);
 }
@@ -121,7 +120,7 @@ kmr_err kmr_ctl_backup_sums_parent(const char *path, char **ret_parent)
 kmr_err kmr_ctl_backup_sums_verify(const char *path)
 {
     g_autofree char *parent = NULL;
-    g_auto(GStrv) lines = NULL;
+    char **lines = NULL;
 
     printf("checking %s\n", path);
     TRY(read_sums(path, &lines, &parent));

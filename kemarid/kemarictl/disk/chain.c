@@ -56,6 +56,15 @@ const char *kmr_ctl_chain_location(const struct kmr_ctl_disk *layer)
                         g_free);
 }
 
+kmr_err kmr_ctl_chain_inspect(const char *path, const char *format,
+                              uint32_t scan_ms, struct kmr_image *ret_image)
+{
+    char why[KMR_IMAGE_WHY_MAX];
+    int err = kmr_image_inspect(path, format, scan_ms, ret_image, why);
+
+    return err ? kmr_ctl_fail(err, "%s", why) : 0;
+}
+
 static kmr_err open_local(struct kmr_ctl_chain *image)
 {
     struct stat status;
@@ -101,17 +110,12 @@ kmr_err kmr_ctl_chain_open_top(const struct kmr_ctl_disk *layer,
 /* This is no defense, but the image's data would be incomplete. */
 static kmr_err check_header(const struct kmr_ctl_chain *image)
 {
-    char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image found;
 
     if (image->name[0] != '/' || strcmp(image->format, "qcow2") != 0) {
         return 0;
     }
-    int err = kmr_image_inspect(image->name, "qcow2", 0, &found, why);
-
-    if (err) {
-        return kmr_ctl_fail(err, "%s", why);
-    }
+    TRY(kmr_ctl_chain_inspect(image->name, "qcow2", 0, &found));
     if (found.has_backing && !image->backing) {
         return kmr_ctl_fail(
             -EINVAL,

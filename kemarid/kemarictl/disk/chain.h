@@ -15,6 +15,7 @@
 
 #include "kemarictl/disk/disk.h"
 #include "kemarictl/util/error.h"
+#include "storage/image.h"
 
 enum kmr_ctl_chain_kind {
     KMR_CTL_CHAIN_FILE,
@@ -39,6 +40,10 @@ struct kmr_ctl_chain *kmr_ctl_chain_new(int fd, const char *name,
 /* Frees a chain, if any, when its variable goes out of scope. */
 void kmr_ctl_chain_cleanup(struct kmr_ctl_chain **variable);
 #define KMR_CTL_CHAIN_AUTO __attribute__((cleanup(kmr_ctl_chain_cleanup)))
+
+/* Calls kmr_image_inspect() in the convention of error.h. */
+kmr_err kmr_ctl_chain_inspect(const char *path, const char *format,
+                              uint32_t scan_ms, struct kmr_image *ret_image);
 
 /* Returns the absolute path or the NBD URI of `layer`, or NULL. */
 const char *kmr_ctl_chain_location(const struct kmr_ctl_disk *layer);

@@ -18,6 +18,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/format.h"
+#include "kemarictl/util/scratch.h"
 #include "storage/imagewatch.h"
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
@@ -69,12 +70,10 @@ static json_t *load_cache(void)
 
 bool kmr_ctl_digest_equal(uint64_t stamp, uint64_t other)
 {
-    g_autofree char *first = g_strdup_printf("%" PRIx64, stamp);
-    g_autofree char *second = g_strdup_printf("%" PRIx64, other);
     json_auto_t *cache = QUIETLY(load_cache());
 
-    return json_equal(json_object_get(cache, first),
-                      json_object_get(cache, second));
+    return json_equal(json_object_get(cache, kmr_ctl_text("%" PRIx64, stamp)),
+                      json_object_get(cache, kmr_ctl_text("%" PRIx64, other)));
 }
 
 static int check_stamp(int fd, const char *stamp)
@@ -101,15 +100,14 @@ static int open_image(const char *path)
 /* kemarid runs several of these commands, which must not lose each other's. */
 static void add_to_cache(const char *stamp, const char *digest)
 {
-    json_auto_t *cache = NULL;
-    g_autofree char *text = NULL;
-
     for (unsigned i = 0;
          i < LOCK_TRIES && kmr_file_lock(KMR_CTL_RUN_DIR, CACHE_NAME) != 0;
          i++) {
         g_usleep(LOCK_RETRY_US);
     }
-    if (!(cache = QUIETLY(load_cache()))) {
+    json_auto_t *cache = QUIETLY(load_cache());
+
+    if (!cache) {
         return;
     }
     if (json_object_size(cache) >= CACHE_MAX) {
@@ -117,28 +115,25 @@ static void add_to_cache(const char *stamp, const char *digest)
     }
     json_object_set_new(cache, stamp, json_string(digest));
     json_object_set_new(cache, KMR_FORMAT_KEY, json_integer(FORMAT_VERSION));
-    text = json_dumps(cache, JSON_INDENT(1));
+    g_autofree char *text = json_dumps(cache, JSON_INDENT(1));
+
     kmr_file_replace(STATE_DIR, CACHE_NAME, text); /* It only saves time. */
 }
 
 static int hash_image(const char *path, const char *stamp, char **ret_digest)
 {
     KMR_CTL_FD_AUTO int fd = open_image(path);
-    g_autofree char *digest = NULL;
     struct stat status;
-    int err;
 
+    TRY(MIN(fd, 0));
     /* A device's stamp means nothing outside of this run of kemarid. */
-    if (fd >= 0 && fstat(fd, &status) == 0 && S_ISBLK(status.st_mode)) {
+    if (fstat(fd, &status) == 0 && S_ISBLK(status.st_mode)) {
         return kmr_ctl_digest_range(fd, 0, INT64_MAX, ret_digest);
     }
-    if ((err = MIN(fd, 0)) || (err = check_stamp(fd, stamp)) ||
-        (err = kmr_ctl_digest_range(fd, 0, INT64_MAX, &digest)) ||
-        (err = check_stamp(fd, stamp))) {
-        return err;
-    }
-    add_to_cache(stamp, digest);
-    *ret_digest = g_steal_pointer(&digest);
+    TRY(check_stamp(fd, stamp));
+    TRY(kmr_ctl_digest_range(fd, 0, INT64_MAX, ret_digest));
+    TRY(check_stamp(fd, stamp));
+    add_to_cache(stamp, *ret_digest);
     return 0;
 }
 

@@ -22,6 +22,7 @@
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/free_space.h"
 #include "kemarictl/util/progress.h"
+#include "kemarictl/util/scratch.h"
 
 #define CLUSTER_BYTES (64u << 10) /* the unit of comparison, as in qcow2 */
 #define READ_BYTES (4u << 20)
@@ -45,7 +46,7 @@ struct side {
     struct kmr_ctl_image_tool server; /* that of a chain */
     struct nbd_handle *nbd;
     uint64_t bytes;
-    char *bitmap_context;
+    const char *bitmap_context;
     struct extent allocation, dirty;
     /*
      * The status of a backup's export is not atomic: the guest may zero a block
@@ -69,7 +70,6 @@ static kmr_err disconnect(struct side *side)
 static void close_side(struct side *side)
 {
     QUIETLY(disconnect(side));
-    g_free(side->bitmap_context);
     g_free(side->allocation.reply);
     g_free(side->dirty.reply);
     g_free(side->confirmation.reply);
@@ -101,7 +101,7 @@ static int connect_export(struct side *side)
 
     if (disk->bitmap) {
         side->bitmap_context =
-            g_strconcat("qemu:dirty-bitmap:", disk->bitmap, NULL);
+            kmr_ctl_text("qemu:dirty-bitmap:%s", disk->bitmap);
         nbd_add_meta_context(side->nbd, side->bitmap_context);
     }
     return nbd_set_export_name(side->nbd, disk->export) < 0
@@ -152,11 +152,10 @@ static kmr_err open_side(struct side *side, bool writable)
 }
 
 static int on_extent(void *user, const char *context, uint64_t offset,
-                     uint32_t *entries, size_t count, int *error)
+                     uint32_t *entries, size_t count, int *)
 {
     struct extent *extent = user;
 
-    (void)error;
     if (strcmp(context, extent->context) == 0) {
         g_free(extent->reply);
         extent->reply = g_memdup2(entries, count * sizeof(*entries));

@@ -176,6 +176,18 @@ struct kmr_ctl_domain *kmr_ctl_domain_try(const char *xml)
     return domain;
 }
 
+char *kmr_ctl_domain_vm_in(const char *xml, size_t len)
+{
+    struct kmr_domxml_error error = {};
+    struct kmr_domxml *dom = NULL;
+
+    kmr_domxml_read_text(xml, len, "", &dom, &error);
+    char *vm = dom ? g_strdup(kmr_domxml_name(dom)) : NULL;
+
+    kmr_domxml_free(dom);
+    return vm;
+}
+
 static void resolve_volume(xmlNode *source)
 {
     g_autoptr(xmlDoc) pool = kmr_xml_read_file(

@@ -58,11 +58,10 @@ static bool is_recorded_volume(const struct kmr_ctl_image *image)
 static uint64_t virtual_bytes(const struct kmr_ctl_image *image)
 {
     struct kmr_image content = { 0 };
-    char error[KMR_IMAGE_WHY_MAX];
 
     if (image->kind == KMR_CTL_IMAGE_DISK &&
         (is_recorded_file(image, image->path) || is_recorded_volume(image))) {
-        kmr_image_inspect(image->path, image->format, 0, &content, error);
+        QUIETLY(kmr_ctl_chain_inspect(image->path, image->format, 0, &content));
     }
     return content.virtual_bytes;
 }
@@ -71,8 +70,7 @@ const char *kmr_ctl_image_size_measure(struct kmr_ctl_image *images)
 {
     const char *sizes = "";
 
-    KMR_CTL_EACH_IMAGE(image, images)
-    {
+    KMR_CTL_EACH_IMAGE(image, images) {
         uint64_t bytes = virtual_bytes(image);
 
         if (bytes != 0) {
@@ -89,8 +87,7 @@ static uint64_t growth_bytes(struct kmr_ctl_image *images, const char *sizes,
 {
     uint64_t total = 0;
 
-    KMR_CTL_EACH_IMAGE(image, images)
-    {
+    KMR_CTL_EACH_IMAGE(image, images) {
         uint64_t bytes = bytes_in(sizes, image, ALLOCATED);
         struct stat file;
 
@@ -105,8 +102,7 @@ static uint64_t growth_bytes(struct kmr_ctl_image *images, const char *sizes,
 kmr_err kmr_ctl_image_size_check_room(struct kmr_ctl_image *images,
                                       const char *sizes)
 {
-    KMR_CTL_EACH_IMAGE(image, images)
-    {
+    KMR_CTL_EACH_IMAGE(image, images) {
         struct kmr_ctl_free_space space;
         uint64_t needed;
 
@@ -152,8 +148,7 @@ static kmr_err resize(const struct kmr_ctl_image *image, uint64_t bytes)
 
 kmr_err kmr_ctl_image_size_grow(struct kmr_ctl_image *images, const char *sizes)
 {
-    KMR_CTL_EACH_IMAGE(image, images)
-    {
+    KMR_CTL_EACH_IMAGE(image, images) {
         uint64_t wanted = bytes_in(sizes, image, VIRTUAL);
         uint64_t bytes = wanted ? virtual_bytes(image) : 0;
 

@@ -16,7 +16,9 @@
 #include "kemarictl/disk/sandbox.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 
 #define TIMEOUT_MS 600000u
 #define IMAGES_MAX 256
@@ -27,7 +29,7 @@
 /* A call collects the descriptors for a tool, by their numbers there. */
 struct call {
     int fds[KMR_CTL_SANDBOX_IMAGES + IMAGES_MAX], count;
-    char *name; /* the tool's name for the chain */
+    const char *name; /* the tool's name for the chain */
 };
 
 static void end_call(struct call *call)
@@ -35,7 +37,6 @@ static void end_call(struct call *call)
     while (call->count > 0) {
         kmr_ctl_fd_close(&call->fds[--call->count]);
     }
-    g_free(call->name);
 }
 
 #define CALL_AUTO __attribute__((cleanup(end_call)))
@@ -50,8 +51,7 @@ static int connect_to(GUri *uri)
 {
     const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
     int port = g_uri_get_port(uri), result = -EHOSTUNREACH;
-    g_autofree char *service =
-        g_strdup_printf("%d", port < 0 ? NBD_PORT : port);
+    const char *service = kmr_ctl_text("%d", port < 0 ? NBD_PORT : port);
     struct addrinfo *all;
 
     if (getaddrinfo(g_uri_get_host(uri), service, &hints, &all) != 0) {
@@ -128,23 +128,21 @@ static json_t *add_layers(struct call *call, const struct kmr_ctl_chain *chain,
 static kmr_err add_chain(struct call *call, const struct kmr_ctl_chain *chain,
                          int mode)
 {
-    json_auto_t *options = NULL;
-    g_autofree char *text = NULL;
-
     /* librbd makes its own connections. The image is raw, and has no header. */
     if (chain->kind == KMR_CTL_CHAIN_RBD) {
         call->fds[STDIN_FILENO] = reopen(chain->fd, O_RDONLY);
-        call->name =
-            g_strconcat(chain->name, chain->fd < 0 ? "" : ":keyfile=/dev/stdin",
-                        NULL);
+        call->name = kmr_ctl_text("%s%s", chain->name,
+                                  chain->fd < 0 ? "" : ":keyfile=/dev/stdin");
         return 0;
     }
-    options = add_layers(call, chain, mode);
+    json_auto_t *options = add_layers(call, chain, mode);
+
     if (!options) {
         return -EIO;
     }
-    text = json_dumps(options, JSON_COMPACT);
-    call->name = g_strconcat("json:", text, NULL);
+    g_autofree char *text = json_dumps(options, JSON_COMPACT);
+
+    call->name = kmr_ctl_text("json:%s", text);
     return 0;
 }
 
@@ -190,24 +188,22 @@ static char *read_output(int fd)
 
 kmr_err kmr_ctl_image_tool_finish(struct kmr_ctl_image_tool *tool)
 {
-    g_autofree char *text = NULL;
-    const char *options_end;
-    int status;
-
     if (tool->pid == 0) {
         return 0;
     }
-    status = kmr_ctl_sandbox_wait(tool->pid, TIMEOUT_MS);
-    status = status == tool->harmless ? 0 : status;
+    int status = kmr_ctl_sandbox_wait(tool->pid, TIMEOUT_MS);
+    g_autofree char *text = read_output(tool->output);
+
     tool->pid = 0;
-    text = read_output(tool->output);
     close(tool->output);
-    if (status <= 0) {
-        return status ? kmr_ctl_error_file("wait for", tool->program, status)
-                      : 0;
+    if (status == 0 || status == tool->harmless) {
+        return 0;
+    }
+    if (status < 0) {
+        return kmr_ctl_error_file("wait for", tool->program, status);
     }
     /* A message that quotes the chain's options is too long to read. */
-    options_end = strstr(text, "}': ");
+    const char *options_end = strstr(text, "}': ");
     const char *reason = options_end ? strchr(options_end, ' ') + 1 : text;
 
     return kmr_ctl_fail(-EIO, "%s has failed: %s", tool->program,
@@ -227,7 +223,7 @@ kmr_err kmr_ctl_image_tool_create(const struct kmr_ctl_chain *chain,
                                   uint64_t bytes)
 {
     CALL_AUTO struct call call = CALL_INIT;
-    g_autofree char *size = g_strdup_printf("%" PRIu64, bytes);
+    const char *size = kmr_ctl_text("%" PRIu64, bytes);
     const struct kmr_ctl_chain *base = chain->backing;
     bool local = chain->kind != KMR_CTL_CHAIN_NBD;
     const char *name = local ? KMR_CTL_FD_PATH(call.count) : chain->name;
@@ -247,7 +243,7 @@ kmr_err kmr_ctl_image_tool_resize(const struct kmr_ctl_chain *chain,
                                   uint64_t bytes)
 {
     CALL_AUTO struct call call = CALL_INIT;
-    g_autofree char *size = g_strdup_printf("%" PRIu64, bytes);
+    const char *size = kmr_ctl_text("%" PRIu64, bytes);
 
     TRY(add_chain(&call, chain, O_RDWR));
     return run(&call, KMR_ARGV("qemu-img", "resize", "-f", chain->format,
@@ -274,16 +270,14 @@ kmr_err kmr_ctl_image_tool_measure(const struct kmr_ctl_chain *chain,
                                    uint64_t *ret_bytes)
 {
     CALL_AUTO struct call call = CALL_INIT;
-    g_autofree char *text = NULL;
-    json_auto_t *sizes = NULL;
 
     TRY(add_chain(&call, chain, O_RDONLY));
     TRY(run(&call, KMR_ARGV("qemu-img", "measure", "--output=json", "-f",
                             chain->format, "-O", "qcow2", call.name)));
-    text = read_output(call.fds[STDOUT_FILENO]);
-    sizes = json_loads(text, 0, NULL);
-    *ret_bytes =
-        (uint64_t)json_integer_value(json_object_get(sizes, "required"));
+    g_autofree char *text = read_output(call.fds[STDOUT_FILENO]);
+    json_auto_t *sizes = json_loads(text, 0, NULL);
+
+    *ret_bytes = (uint64_t)kmr_ctl_json_int(sizes, "required");
     return 0;
 }
 

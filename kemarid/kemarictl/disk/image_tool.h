@@ -7,7 +7,7 @@
  * controls its images. So a tool runs in a sandbox (sandbox.h), and gets the
  * whole chain as descriptors, of which at most the first is writable.
  *
- * The functions block, and return 0, or else -errno and a message to g_free().
+ * The functions block, and follow error.h.
  * Sizes are virtual, unless noted.
  */
 

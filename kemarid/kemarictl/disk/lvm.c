@@ -13,6 +13,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/unit.h"
 #include "storage/shareddisk.h"
 
@@ -22,53 +23,45 @@
 #define DRAFT_SUFFIX ".kemari-new"
 #define RESERVATION "/dev/%s/%s.kemari-grow"
 
-static void append(GStrvBuilder *builder, const char *const *words)
-{
-    for (; *words; words++) {
-        g_strv_builder_add(builder, *words);
-    }
-}
-
 static kmr_err lvm(const char *const *args, char **ret_out)
 {
     g_autoptr(GStrvBuilder) builder = g_strv_builder_new();
-    g_autofree char *error = NULL;
-    g_auto(GStrv) argv = NULL;
-    const char *rest;
-    int status;
 
     /* The locale would change the decimal point. */
-    append(builder,
-           KMR_ARGV("env", "LC_ALL=C", "LVM_SUPPRESS_FD_WARNINGS=1", "lvm"));
-    append(builder, args);
-    argv = kmr_ctl_unit_leave(builder);
-    status = CATCH(&error, kmr_ctl_program_run((const char *const *)argv, NULL,
-                                               TIMEOUT_MS, ret_out));
-    if (status == 0) {
+    g_strv_builder_add_many(builder, "env", "LC_ALL=C",
+                            "LVM_SUPPRESS_FD_WARNINGS=1", "lvm", NULL);
+    g_strv_builder_addv(builder, (const char **)args);
+    g_auto(GStrv) argv = kmr_ctl_unit_leave(builder);
+
+    if (kmr_ctl_program_run((const char *const *)argv, NULL, TIMEOUT_MS,
+                            ret_out) == 0) {
         return 0;
     }
+    const char *error = kmr_ctl_last_error();
+
     /* The message begins with the wrapper's name. */
-    rest = g_str_has_prefix(error, argv[0]) ? error + strlen(argv[0]) : NULL;
-    return kmr_ctl_fail(-EIO, "%s%s", rest ? args[0] : "", rest ? rest : error);
+    if (g_str_has_prefix(error, argv[0])) {
+        return kmr_ctl_fail(-EIO, "%s%s", args[0], error + strlen(argv[0]));
+    }
+    return -EIO;
 }
 
-/* Gets the first row that "lvs" or "vgs" selects, or NULL if there is none. */
+/* Gets the first row that "lvs" or "vgs" selects as a scratch value, or NULL. */
 static kmr_err report(const char *command, const char *fields,
                       const char *select, json_t **ret_row)
 {
     g_autofree char *out = NULL, *kind = g_strndup(command, strlen("lv"));
-    json_auto_t *all = NULL;
     json_t *rows;
 
     TRY(lvm(KMR_ARGV(command, "--reportformat=json", "--units=b", "--nosuffix",
                      "--binary", "--options", fields, "--select", select),
             &out));
-    all = json_loads(out, 0, NULL);
-    if (json_unpack(all, "{s:[{s:o}]}", "report", kind, &rows) != 0) {
+    if (json_unpack(kmr_ctl_keep_json(json_loads(out, 0, NULL)), "{s:[{s:o}]}",
+                    "report", kind, &rows) != 0) {
         return kmr_ctl_fail(-EBADMSG, "%s has printed no valid report",
                             command);
     }
-    *ret_row = json_incref(json_array_get(rows, 0));
+    *ret_row = json_array_get(rows, 0);
     return 0;
 }
 
@@ -101,10 +94,10 @@ bool kmr_ctl_lvm_is_volume(const char *path)
 kmr_err kmr_ctl_lvm_find(const char *path,
                          struct kmr_ctl_lvm_volume *ret_volume)
 {
-    g_autofree char *select =
-        g_strdup_printf("lv_path=\"%s\" || lv_dm_path=\"%s\"", path, path);
+    const char *select =
+        kmr_ctl_text("lv_path=\"%s\" || lv_dm_path=\"%s\"", path, path);
     struct kmr_ctl_lvm_volume volume;
-    json_auto_t *row = NULL;
+    json_t *row = NULL;
 
     TRY(report("lvs", "vg_name,lv_name,pool_lv,lv_size,data_percent,segtype",
                select, &row));
@@ -131,15 +124,15 @@ kmr_err kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
 {
     struct kmr_ctl_lvm_space space;
     bool thin = volume->pool[0];
-    g_autofree char *select = NULL;
-    json_auto_t *row = NULL;
+    json_t *row = NULL;
 
     snprintf(space.name, sizeof(space.name), "%s%s%s", volume->group,
              thin ? "/" : "", volume->pool);
-    select =
-        g_strdup_printf("%s=\"%s\"",
-                        thin ? "segtype=thin-pool && lv_full_name" : "vg_name",
-                        space.name);
+    const char *select =
+        kmr_ctl_text("%s=\"%s\"",
+                     thin ? "segtype=thin-pool && lv_full_name" : "vg_name",
+                     space.name);
+
     TRY(thin ? report("lvs",
                       "vg_extent_size,lv_size,data_percent,metadata_percent,"
                       "zero,lv_when_full",
@@ -172,17 +165,17 @@ kmr_err kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
 
 static kmr_err mark_blank(uint64_t stamp)
 {
-    g_autofree char *name = g_strdup_printf(BLANK_MARK, stamp);
+    const char *name = kmr_ctl_text(BLANK_MARK, stamp);
     int err = kmr_file_replace(STATE_DIR, name, "");
 
-    return err ? kmr_ctl_fail(err, "cannot write " STATE_DIR "/%s: %s", name,
-                              strerror(-err))
+    return err ? kmr_ctl_error_file("write",
+                                    kmr_ctl_text(STATE_DIR "/%s", name), err)
                : 0;
 }
 
 bool kmr_ctl_lvm_is_blank(uint64_t stamp)
 {
-    g_autofree char *path = g_strdup_printf(STATE_DIR "/" BLANK_MARK, stamp);
+    const char *path = kmr_ctl_text(STATE_DIR "/" BLANK_MARK, stamp);
     struct stat status;
 
     /* A mark with content is of a later format, and permits nothing here. */
@@ -191,9 +184,7 @@ bool kmr_ctl_lvm_is_blank(uint64_t stamp)
 
 int kmr_ctl_lvm_clear_blank(uint64_t stamp)
 {
-    g_autofree char *path = g_strdup_printf(STATE_DIR "/" BLANK_MARK, stamp);
-
-    if (unlink(path) != 0) {
+    if (unlink(kmr_ctl_text(STATE_DIR "/" BLANK_MARK, stamp)) != 0) {
         return errno == ENOENT ? 0 : -errno;
     }
     return kmr_file_sync(STATE_DIR);
@@ -204,9 +195,9 @@ kmr_err kmr_ctl_lvm_create(const struct kmr_ctl_lvm_volume *volume,
                            uint64_t (*stamp)(const char *path))
 {
     const char *group = volume->group;
-    g_autofree char *draft = g_strconcat(volume->name, DRAFT_SUFFIX, NULL);
-    g_autofree char *path = g_strdup_printf("/dev/%s/%s", group, draft);
-    g_autofree char *size = g_strdup_printf("%" PRIu64 "b", volume->bytes);
+    const char *draft = kmr_ctl_text("%s" DRAFT_SUFFIX, volume->name);
+    const char *path = kmr_ctl_text("/dev/%s/%s", group, draft);
+    const char *size = kmr_ctl_text("%" PRIu64 "b", volume->bytes);
 
     if (access(path, F_OK) == 0) {
         TRY(lvm(KMR_ARGV("lvremove", "--yes", path), NULL));
@@ -224,8 +215,7 @@ kmr_err kmr_ctl_lvm_create(const struct kmr_ctl_lvm_volume *volume,
 
 uint64_t kmr_ctl_lvm_reserved(const struct kmr_ctl_lvm_volume *volume)
 {
-    g_autofree char *path =
-        g_strdup_printf(RESERVATION, volume->group, volume->name);
+    const char *path = kmr_ctl_text(RESERVATION, volume->group, volume->name);
     struct kmr_ctl_lvm_volume reservation = { 0 };
 
     QUIETLY(kmr_ctl_lvm_find(path, &reservation));
@@ -235,9 +225,8 @@ uint64_t kmr_ctl_lvm_reserved(const struct kmr_ctl_lvm_volume *volume)
 kmr_err kmr_ctl_lvm_reserve(const struct kmr_ctl_lvm_volume *volume,
                             uint64_t bytes)
 {
-    g_autofree char *path =
-        g_strdup_printf(RESERVATION, volume->group, volume->name);
-    g_autofree char *size = g_strdup_printf("%" PRIu64 "b", bytes);
+    const char *path = kmr_ctl_text(RESERVATION, volume->group, volume->name);
+    const char *size = kmr_ctl_text("%" PRIu64 "b", bytes);
     uint64_t reserved = kmr_ctl_lvm_reserved(volume);
 
     if (reserved != bytes && reserved > 0) {
@@ -254,7 +243,7 @@ kmr_err kmr_ctl_lvm_reserve(const struct kmr_ctl_lvm_volume *volume,
 
 kmr_err kmr_ctl_lvm_extend(const char *path, uint64_t bytes)
 {
-    g_autofree char *size = g_strdup_printf("%" PRIu64 "b", bytes);
+    const char *size = kmr_ctl_text("%" PRIu64 "b", bytes);
     struct kmr_ctl_lvm_volume volume;
 
     /* If this fails, the group may still have enough other space. */
@@ -266,10 +255,10 @@ kmr_err kmr_ctl_lvm_extend(const char *path, uint64_t bytes)
 
 kmr_err kmr_ctl_lvm_check_snapshots(const struct kmr_ctl_lvm_volume *volume)
 {
-    g_autofree char *select =
-        g_strdup_printf("vg_name=\"%s\" && origin=\"%s\" && segtype!=thin",
-                        volume->group, volume->name);
-    json_auto_t *row = NULL;
+    const char *select =
+        kmr_ctl_text("vg_name=\"%s\" && origin=\"%s\" && segtype!=thin",
+                     volume->group, volume->name);
+    json_t *row = NULL;
 
     TRY(report("lvs", "lv_name", select, &row));
     if (!row) {
@@ -282,7 +271,6 @@ kmr_err kmr_ctl_lvm_check_snapshots(const struct kmr_ctl_lvm_volume *volume)
 kmr_err kmr_ctl_lvm_remove(const char *path)
 {
     struct kmr_ctl_lvm_volume volume;
-    g_autofree char *name = NULL;
     int err = kmr_ctl_lvm_find(path, &volume);
 
     if (err) {
@@ -290,6 +278,7 @@ kmr_err kmr_ctl_lvm_remove(const char *path)
     }
     TRY(kmr_ctl_lvm_check_snapshots(&volume));
     TRY(kmr_ctl_lvm_reserve(&volume, 0));
-    name = g_strdup_printf("%s/%s", volume.group, volume.name);
-    return lvm(KMR_ARGV("lvremove", "--yes", name), NULL);
+    return lvm(KMR_ARGV("lvremove", "--yes",
+                        kmr_ctl_text("%s/%s", volume.group, volume.name)),
+               NULL);
 }

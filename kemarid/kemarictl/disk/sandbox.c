@@ -18,6 +18,7 @@
 #include <glib.h>
 
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/scratch.h"
 
 #define FAILED 126 /* the exit status of a tool that did not run to its end */
 
@@ -56,17 +57,14 @@ static int exit_status(pid_t pid)
 static void exec_tool(const char *const *argv, const char *program)
 {
     GStrvBuilder *words = g_strv_builder_new();
-    char id[16], listener[32];
+    const char *id = kmr_ctl_text("%d", KMR_CTL_SANDBOX_FIRST_ID + getpid());
+    const char *listener = kmr_ctl_text("LISTEN_PID=%d", getpid());
 
-    snprintf(id, sizeof(id), "%d", KMR_CTL_SANDBOX_FIRST_ID + getpid());
-    snprintf(listener, sizeof(listener), "LISTEN_PID=%d", getpid());
     g_strv_builder_add_many(words, "setpriv", "--reuid", id, "--regid", id,
                             "--clear-groups", "--pdeathsig", "KILL", "--",
                             "env", "-i", "LISTEN_FDS=1", listener, program,
                             NULL);
-    while (*++argv) {
-        g_strv_builder_add(words, *argv);
-    }
+    g_strv_builder_addv(words, (const char **)argv + 1);
     require(execvp("setpriv", g_strv_builder_end(words)), "setpriv");
 }
 
@@ -170,12 +168,14 @@ static void renumber(const int *fds, int count)
 pid_t kmr_ctl_sandbox_start(const char *const *argv, const int *fds, int count)
 {
     g_autofree char *program = g_find_program_in_path(argv[0]);
-    pid_t parent = getpid(), pid;
+    pid_t parent = getpid();
 
     if (!program) {
         return -ENOENT;
     }
-    if ((pid = fork()) != 0) {
+    pid_t pid = fork();
+
+    if (pid != 0) {
         return pid < 0 ? -errno : pid;
     }
     renumber(fds, count);

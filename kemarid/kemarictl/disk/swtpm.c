@@ -105,18 +105,19 @@ void kmr_ctl_swtpm_remove_spare(const char *uuid)
 /* A mark is IN_USE and the VM's name, or the digest of the file at a stop. */
 static char *read_mark(const char *uuid)
 {
-    g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
     char *mark;
 
-    return g_file_get_contents(path, &mark, NULL, NULL) ? mark : g_strdup("");
+    return g_file_get_contents(kmr_ctl_text(CACHE_MARK, uuid), &mark, NULL,
+                               NULL)
+               ? mark
+               : g_strdup("");
 }
 
 static kmr_err write_mark(const char *uuid, const char *mark)
 {
-    g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
     g_autoptr(GBytes) bytes = g_bytes_new(mark, strlen(mark));
 
-    return write_file(path, bytes);
+    return write_file(kmr_ctl_text(CACHE_MARK, uuid), bytes);
 }
 
 kmr_err kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm)
@@ -144,12 +145,12 @@ void kmr_ctl_swtpm_end_cache(const char *vm)
 
 kmr_err kmr_ctl_swtpm_remove_mark(const char *uuid)
 {
-    g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
+    const char *path = kmr_ctl_text(CACHE_MARK, uuid);
 
-    return unlink(path) == 0 || errno == ENOENT
-               ? 0
-               : kmr_ctl_fail(-EIO, "cannot delete %s: %s", path,
-                              strerror(errno));
+    if (unlink(path) != 0 && errno != ENOENT) {
+        return kmr_ctl_error_file("delete", path, -errno);
+    }
+    return 0;
 }
 
 kmr_err kmr_ctl_swtpm_keep_original(const char *uuid)

@@ -6,7 +6,7 @@
  * Reads and writes the file in which libvirt's swtpm keeps the permanent state
  * of a TPM 2.0 on this node. `uuid` is the domain's, in lower case.
  *
- * The functions return 0, or -errno and a message to g_free().
+ * The functions follow error.h.
  */
 
 #include <glib.h>

@@ -113,17 +113,17 @@ kmr_err kmr_ctl_tpm_image_read(const struct kmr_ctl_disk *disk,
 kmr_err kmr_ctl_tpm_image_erase(const struct kmr_ctl_disk *disk)
 {
     const char *file = file_of(disk);
-    g_autofree char *directory = NULL;
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
-    KMR_CTL_FD_AUTO int dir = -1;
 
     if (!file) {
         TRY(kmr_ctl_chain_open_top(disk, &image));
         return kmr_ctl_disk_copy_zero(KMR_CTL_COPY_END(image),
                                       KMR_DOMXML_TPM_BYTES);
     }
-    directory = g_path_get_dirname(file);
-    dir = kmr_safepath_open(directory, O_RDONLY | O_DIRECTORY);
+    g_autofree char *directory = g_path_get_dirname(file);
+    KMR_CTL_FD_AUTO int dir =
+        kmr_safepath_open(directory, O_RDONLY | O_DIRECTORY);
+
     if (dir < 0 || unlinkat(dir, basename(file), 0) != 0 || fsync(dir) != 0) {
         return kmr_ctl_error_file("delete", file, dir < 0 ? dir : -errno);
     }

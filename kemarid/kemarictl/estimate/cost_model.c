@@ -38,8 +38,7 @@
 #define DEVICE_BYTES 700     /* the changed device state, and the framing */
 #define HOT_EPOCHS 6         /* for which a dirty page stays writable */
 
-#define WAKEUPS \
-    2 /* of the primary's threads, for a checkpoint and its commit */
+#define WAKEUPS 2 /* of the primary's threads, for a checkpoint and a commit */
 #define TCP_WINDOW_BYTES 1e6
 
 #define SYNC_START_S 3
@@ -408,10 +407,11 @@ static void judge(const struct kmr_ctl_cost_setup *setup,
         return;
     }
     if (cost->speed.low >= SPEED_MIN) {
-        cost->cause = cost->bytes_per_s.high > setup->link_bytes_per_s
-                          ? KMR_CTL_COST_LINK
-                      : setup->link_measured ? KMR_CTL_COST_NONE
-                                             : KMR_CTL_COST_UNMEASURED;
+        cost->cause =
+            setup->link_measured ? KMR_CTL_COST_NONE : KMR_CTL_COST_UNMEASURED;
+        if (cost->bytes_per_s.high > setup->link_bytes_per_s) {
+            cost->cause = KMR_CTL_COST_LINK;
+        }
     }
     cost->verdict = cost->cause == KMR_CTL_COST_NONE ? KMR_CTL_COST_SUITABLE
                                                      : KMR_CTL_COST_DOUBTFUL;

@@ -5,7 +5,6 @@
 #include <net/ethernet.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <string.h>
 
 #define BURST_S 100e-6 /* The engine takes about this long to freeze. */
 
@@ -77,7 +76,6 @@ static bool parse(const struct kmr_ctl_dialogs_packet *packet,
 void kmr_ctl_dialogs_add(struct kmr_ctl_dialogs *dialogs,
                          const struct kmr_ctl_dialogs_packet *packet)
 {
-    struct flow *flow;
     uint32_t key;
 
     if (packet->from_guest && packet->time_s > dialogs->burst_s + BURST_S) {
@@ -90,7 +88,10 @@ void kmr_ctl_dialogs_add(struct kmr_ctl_dialogs *dialogs,
     if (!dialogs->flows) {
         dialogs->flows = g_hash_table_new_full(NULL, NULL, NULL, g_free);
     }
-    if (!(flow = g_hash_table_lookup(dialogs->flows, GUINT_TO_POINTER(key)))) {
+    struct flow *flow =
+        g_hash_table_lookup(dialogs->flows, GUINT_TO_POINTER(key));
+
+    if (!flow) {
         flow = g_new0(struct flow, 1);
         g_hash_table_insert(dialogs->flows, GUINT_TO_POINTER(key), flow);
     }

@@ -18,6 +18,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 #include "kemarictl/util/progress.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/client.h"
@@ -47,9 +48,7 @@ struct estimate {
 static void clear(struct estimate *estimate)
 {
     kmr_info_status_clear(&estimate->status);
-
     g_clear_pointer(&estimate->nics, kmr_links_free);
-    json_decref(estimate->prediction.links);
 }
 
 #define ESTIMATE_AUTO __attribute__((cleanup(clear)))
@@ -60,7 +59,7 @@ static kmr_err begin(struct estimate *estimate, const char *vm)
         kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, NULL);
 
     estimate->observation.vm = estimate->prediction.vm = vm;
-    estimate->prediction.links = json_array();
+    estimate->prediction.links = kmr_ctl_keep_json(json_array());
     /* A thread reads the NIC's speed while the guest is watched. */
     estimate->nics =
         kmr_links_test(kmr_ctl_json_str(health, "replication_address"), "");
@@ -253,7 +252,7 @@ static int estimate_main(const struct kmr_ctl_args *args)
         watch(&estimate, seconds, SAMPLE_PAGES, args->format == KMR_CTL_TEXT,
               samples) != 0 ||
         check_domain(vm) != 0) {
-        return kmr_ctl_error_exit_status(kmr_ctl_last_error());
+        return kmr_ctl_error_report(-EIO);
     }
     predict(&estimate, samples,
             kmr_ctl_storage_mode_choose(estimate.observation.domain) ==

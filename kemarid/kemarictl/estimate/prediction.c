@@ -8,6 +8,7 @@
 #include <glib.h>
 
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/scratch.h"
 
 #define MBIT (1e6 / 8)
 #define MS 1e-3
@@ -40,17 +41,17 @@ static const struct {
                                   "no replication link could be measured" },
 };
 
-#define DIGITS(value) digits(value, (char[32]){ 0 })
-
 /* More than two digits would claim a precision that the model lacks. */
-static const char *digits(double value, char buffer[32])
+static const char *digits(double value)
 {
-    int decimals = value >= 9.95 || value < 0.005 ? 0 : value >= 0.995 ? 1 : 2;
+    int decimals = value >= 0.995 ? 1 : 2;
     double step = value < 100 ? 0 : pow(10, floor(log10(value)) - 1);
 
-    snprintf(buffer, 32, "%.*f", decimals,
-             step > 0 ? round(value / step) * step : value);
-    return buffer;
+    if (value >= 9.95 || value < 0.005) {
+        decimals = 0;
+    }
+    return kmr_ctl_text("%.*f", decimals,
+                        step > 0 ? round(value / step) * step : value);
 }
 
 static struct kmr_ctl_cost_range slowdown(const struct kmr_ctl_cost *cost)
@@ -64,8 +65,8 @@ static void print_range(const char *title, struct kmr_ctl_cost_range range,
                         double unit, const char *name, const char *remark)
 {
     printf("  %-15s %s to %s %s, likely %s%s\n", title,
-           DIGITS(range.low / unit), DIGITS(range.high / unit), name,
-           DIGITS(range.likely / unit), remark);
+           digits(range.low / unit), digits(range.high / unit), name,
+           digits(range.likely / unit), remark);
 }
 
 static void print_link(const json_t *link)
@@ -78,12 +79,12 @@ static void print_link(const json_t *link)
         return;
     }
     printf("%s Mbit/s",
-           DIGITS((double)kmr_ctl_json_int(link, "bytes_per_s") / MBIT));
+           digits((double)kmr_ctl_json_int(link, "bytes_per_s") / MBIT));
     if (used > 0) {
-        printf(" (%s in use)", DIGITS(used / MBIT));
+        printf(" (%s in use)", digits(used / MBIT));
     }
     printf(", round trip %s ms\n",
-           DIGITS((double)kmr_ctl_json_int(link, "round_trip_us") / 1000));
+           digits((double)kmr_ctl_json_int(link, "round_trip_us") / 1000));
 }
 
 static void print_observed(const struct kmr_ctl_prediction *prediction)
@@ -95,15 +96,15 @@ static void print_observed(const struct kmr_ctl_prediction *prediction)
            prediction->samples == 1 ? "" : "s");
     printf("  %-15s %.2f of %.0f busy\n", "vCPUs", mean->cpus, setup->vcpus);
     printf("  %-15s %s packets, %s disk writes and %s flushes per second\n",
-           "output", DIGITS(mean->packets_per_s), DIGITS(mean->writes_per_s),
-           DIGITS(mean->flushes_per_s));
+           "output", digits(mean->packets_per_s), digits(mean->writes_per_s),
+           digits(mean->flushes_per_s));
     for (size_t i = 0; i < json_array_size(prediction->links); i++) {
         print_link(json_array_get(prediction->links, i));
     }
     if (!setup->link_measured) {
         printf("  %-15s assumed: %s Mbit/s, round trip %s ms\n", "link",
-               DIGITS(setup->link_bytes_per_s / MBIT),
-               DIGITS(setup->round_trip_s / MS));
+               digits(setup->link_bytes_per_s / MBIT),
+               digits(setup->round_trip_s / MS));
     }
 }
 
@@ -142,22 +143,25 @@ void kmr_ctl_prediction_print_briefly(
     printf("Estimate: %s at the present load: about %s Mbit/s, replies %s ms "
            "later, %.0f%% slower, %s GiB on the standby, and %s s for the "
            "first copy. For more, run: kemarictl estimate %s\n",
-           verdicts[cost->verdict], DIGITS(cost->bytes_per_s.likely / MBIT),
-           DIGITS(cost->latency_s.likely / MS), slowdown(cost).likely / PERCENT,
-           DIGITS(cost->standby_bytes.likely / GIB),
-           DIGITS(cost->first_copy_s.likely), prediction->vm);
+           verdicts[cost->verdict], digits(cost->bytes_per_s.likely / MBIT),
+           digits(cost->latency_s.likely / MS), slowdown(cost).likely / PERCENT,
+           digits(cost->standby_bytes.likely / GIB),
+           digits(cost->first_copy_s.likely), prediction->vm);
     if (cost->verdict == KMR_CTL_COST_UNSUITABLE) {
         printf("warning: the guest may lose more than half of its speed: %s\n",
                causes[cost->cause].text);
     }
 }
 
-static json_t *range_json(struct kmr_ctl_cost_range range, double unit)
+static void add_range(json_t *root, const char *name,
+                      struct kmr_ctl_cost_range range, double unit)
 {
-    return json_pack("{s:I, s:I, s:I}", "low",
-                     (json_int_t)llround(range.low / unit), "likely",
-                     (json_int_t)llround(range.likely / unit), "high",
-                     (json_int_t)llround(range.high / unit));
+    json_t *json = json_pack("{s:I, s:I, s:I}", "low",
+                             (json_int_t)llround(range.low / unit), "likely",
+                             (json_int_t)llround(range.likely / unit), "high",
+                             (json_int_t)llround(range.high / unit));
+
+    json_object_set_new(root, name, json);
 }
 
 static json_t *observed_json(const struct kmr_ctl_cost_sample *mean)
@@ -185,17 +189,6 @@ static json_t *observed_json(const struct kmr_ctl_cost_sample *mean)
 json_t *kmr_ctl_prediction_json(const struct kmr_ctl_prediction *prediction)
 {
     const struct kmr_ctl_cost *cost = &prediction->cost;
-    const struct {
-        const char *name;
-        json_t *value;
-    } ranges[] = {
-        { "bytes_per_s", range_json(cost->bytes_per_s, 1) },
-        { "latency_us", range_json(cost->latency_s, 1e-6) },
-        { "slowdown_percent", range_json(slowdown(cost), PERCENT) },
-        { "primary_bytes", range_json(cost->primary_bytes, 1) },
-        { "standby_bytes", range_json(cost->standby_bytes, 1) },
-        { "first_copy_s", range_json(cost->first_copy_s, 1) },
-    };
     json_t *root =
         json_pack("{s:s, s:s, s:s?, s:s, s:b, s:b, s:I, s:O, s:o}", "name",
                   prediction->vm, "verdict", verdicts[cost->verdict], "cause",
@@ -205,8 +198,11 @@ json_t *kmr_ctl_prediction_json(const struct kmr_ctl_prediction *prediction)
                   (json_int_t)prediction->samples, "links", prediction->links,
                   "observed", observed_json(&prediction->mean));
 
-    for (size_t i = 0; i < G_N_ELEMENTS(ranges); i++) {
-        json_object_set_new(root, ranges[i].name, ranges[i].value);
-    }
+    add_range(root, "bytes_per_s", cost->bytes_per_s, 1);
+    add_range(root, "latency_us", cost->latency_s, 1e-6);
+    add_range(root, "slowdown_percent", slowdown(cost), PERCENT);
+    add_range(root, "primary_bytes", cost->primary_bytes, 1);
+    add_range(root, "standby_bytes", cost->standby_bytes, 1);
+    add_range(root, "first_copy_s", cost->first_copy_s, 1);
     return root;
 }

@@ -23,6 +23,7 @@
 #include <glib.h>
 
 #include "common/clock.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
 
 #define PAGE ((size_t)KMR_CTL_COST_PAGE_BYTES)
@@ -229,7 +230,6 @@ static int scan_batch(struct sampler *sampler, size_t first)
     uint64_t base = page_at(sampler, first)->address, entries[SPAN_PAGES];
     uint64_t remote[BATCH_PAGES];
     size_t end = first + 1, count = 0, bytes;
-    int err;
 
     while (end < MIN(first + BATCH_PAGES, sampler->pages->len) &&
            sampler->stride * BATCH_PAGES <= SPAN_PAGES &&
@@ -251,9 +251,7 @@ static int scan_batch(struct sampler *sampler, size_t first)
             remote[count++] = page->address;
         }
     }
-    if (count && (err = read_pages(sampler, remote, count, sampler->after))) {
-        return err;
-    }
+    TRY(read_pages(sampler, remote, count, sampler->after));
     for (size_t i = first, done = 0; i < end; i++) {
         if (page_at(sampler, i)->present) {
             note_page(sampler, i, sampler->after + done++ * PAGE);
@@ -303,14 +301,12 @@ static int probe(struct sampler *sampler, const uint64_t *pages, size_t count,
 {
     struct kmr_ctl_cost_point *point = sample->points;
     uint64_t began_us = kmr_now_us(), first_us, second_us;
-    int err = read_pages(sampler, pages, count, sampler->before);
 
+    TRY(read_pages(sampler, pages, count, sampler->before));
     first_us = (began_us + kmr_now_us()) / 2;
     sleep_until(sampler, began_us + interval_us);
     began_us = kmr_now_us();
-    if (err || (err = read_pages(sampler, pages, count, sampler->after))) {
-        return err;
-    }
+    TRY(read_pages(sampler, pages, count, sampler->after));
     second_us = (began_us + kmr_now_us()) / 2;
     /* On a busy host, a probe can take much longer than was planned. */
     for (uint64_t most_us = 2 * PROBE_FIRST_US;
@@ -350,7 +346,6 @@ static int probe_hot_pages(struct sampler *sampler,
 {
     g_autoptr(GArray) hot = g_array_new(false, false, sizeof(uint64_t));
     uint64_t interval_us = PROBE_FIRST_US;
-    int err = 0;
 
     for (size_t i = 0; i < sampler->pages->len; i++) {
         struct page *page = page_at(sampler, i);
@@ -369,14 +364,14 @@ static int probe_hot_pages(struct sampler *sampler,
         size_t count = MIN(MIN(interval_us / PROBE_US_PER_PAGE, hot->len),
                            PROBE_PAGES_MAX);
 
-        while (!err && kmr_now_us() < end_us) {
+        while (kmr_now_us() < end_us) {
             draw(hot, count);
-            err = probe(sampler, (uint64_t *)hot->data, count,
-                        (double)(sampler->stride * hot->len) / (double)count,
-                        interval_us, sample);
+            TRY(probe(sampler, (uint64_t *)hot->data, count,
+                      (double)(sampler->stride * hot->len) / (double)count,
+                      interval_us, sample));
         }
     }
-    return err;
+    return 0;
 }
 
 /* ---- The sample ---- */
@@ -409,14 +404,12 @@ static int take_sample(struct sampler *sampler,
                        struct kmr_ctl_cost_sample *sample)
 {
     uint64_t began_us = kmr_now_us(), second_us, third_us;
-    int err = scan(sampler, &second_us);
 
+    TRY(scan(sampler, &second_us));
     sleep_until(sampler, began_us + HOT_WINDOW_US);
-    if (err || (err = scan(sampler, &second_us)) ||
-        (err = probe_hot_pages(sampler, sample)) ||
-        (err = scan(sampler, &third_us))) {
-        return err;
-    }
+    TRY(scan(sampler, &second_us));
+    TRY(probe_hot_pages(sampler, sample));
+    TRY(scan(sampler, &third_us));
     add_totals(sampler, (double)(third_us - second_us) / 1e6, sample);
     return 0;
 }
@@ -438,7 +431,6 @@ int kmr_ctl_ram_sample(pid_t pid, uint64_t memory_bytes, size_t pages,
     g_autoptr(GArray) chosen = g_array_new(false, false, sizeof(struct page));
     KMR_CTL_FD_AUTO int memory = open_proc(pid, "mem");
     KMR_CTL_FD_AUTO int pagemap = open_proc(pid, "pagemap");
-    int err = MIN(memory, pagemap);
     struct sampler sampler = {
         .memory = memory,
         .pagemap = pagemap,
@@ -446,9 +438,9 @@ int kmr_ctl_ram_sample(pid_t pid, uint64_t memory_bytes, size_t pages,
         .stride = (memory_bytes / PAGE + pages - 1) / pages,
     };
 
-    if (err < 0 || (err = find_regions(pid, memory_bytes, regions))) {
-        return err;
-    }
+    TRY(MIN(memory, 0));
+    TRY(MIN(pagemap, 0));
+    TRY(find_regions(pid, memory_bytes, regions));
     /* Page faults would distort the probes. */
     sampler.copies = mmap(NULL, BUFFER_BYTES, PROT_READ | PROT_WRITE,
                           MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
@@ -460,7 +452,8 @@ int kmr_ctl_ram_sample(pid_t pid, uint64_t memory_bytes, size_t pages,
     sampler.before = sampler.copies + COPIES * PAGE;
     sampler.after = sampler.before + PROBE_PAGES_MAX * PAGE;
     choose_pages(&sampler, regions);
-    err = take_sample(&sampler, sample);
+    int err = take_sample(&sampler, sample);
+
     munmap(sampler.copies, BUFFER_BYTES);
     return err;
 }

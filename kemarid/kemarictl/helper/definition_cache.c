@@ -12,6 +12,7 @@
 #include "hypervisor/domxml.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/definition_file.h"
 #include "kemarictl/vm/cluster.h"
@@ -21,7 +22,7 @@
 /* kmr_file_replace() would not do, because two processes may write at once. */
 static kmr_err store(const struct kmr_ctl_definition *definition)
 {
-    g_autofree char *path = g_strdup_printf(CACHE_FILE, definition->vm);
+    const char *path = kmr_ctl_text(CACHE_FILE, definition->vm);
     g_autofree char *cached = NULL;
     g_autoptr(GError) error = NULL;
 
@@ -59,10 +60,10 @@ bool kmr_ctl_definition_cache_refresh(const char *vm, const char *config)
 
 static int print_from_file(const char *path)
 {
-    g_autofree char *xml = NULL, *error = NULL;
+    g_autofree char *xml = NULL;
 
-    if (CATCH(&error, kmr_ctl_definition_file_read(path, &xml, NULL)) != 0) {
-        fprintf(stderr, "%s\n", error);
+    if (kmr_ctl_definition_file_read(path, &xml, NULL) != 0) {
+        fprintf(stderr, "%s\n", kmr_ctl_last_error());
         return KMR_OCF_ERR_INSTALLED;
     }
     fputs(xml, stdout);
@@ -72,11 +73,10 @@ static int print_from_file(const char *path)
 static int print_from_cib(const struct kmr_ctl_args *args)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    g_autofree char *error = NULL;
-    int err = CATCH(&error, fetch(args->operands[0], &definition));
+    int err = fetch(args->operands[0], &definition);
 
     if (err) {
-        fprintf(stderr, "%s\n", error);
+        fprintf(stderr, "%s\n", kmr_ctl_last_error());
         /*
          * OCF_ERR_CONFIGURED would make Pacemaker stop the VM on all nodes,
          * although a running guest needs no definition.

@@ -101,23 +101,20 @@ static void deny_volumes(GString *rules, GString *lookups,
     }
 }
 
-static bool deny_devices(GString *rules, const char *lookups)
+static kmr_err deny_devices(GString *rules, const char *lookups)
 {
-    /* A device may be in no pool. Only the last command sets the status. */
-    g_autofree char *script = g_strconcat(lookups, "echo", NULL), *out = NULL;
-    g_auto(GStrv) keys = NULL;
+    g_autofree char *out = NULL;
 
     if (!*lookups) {
-        return true;
+        return 0;
     }
-    if (kmr_ctl_program_virsh(KMR_ARGV(script), NULL, TIMEOUT_MS, &out) != 0) {
-        return false;
-    }
-    keys = g_strsplit(out, "\n", -1);
-    for (char **key = keys; *key; key++) {
+    /* A device may be in no pool. Only the last command sets the status. */
+    TRY(kmr_ctl_program_virsh(KMR_ARGV(kmr_ctl_text("%secho", lookups)), NULL,
+                              TIMEOUT_MS, &out));
+    for (char **key = kmr_ctl_split(out, "\n"); *key; key++) {
         deny_volume(rules, *key);
     }
-    return true;
+    return 0;
 }
 
 static kmr_err install(const char *policy)
@@ -134,7 +131,7 @@ static kmr_err install(const char *policy)
               ? kmr_file_replace(POLICY_DIR, POLICY_NAME, policy)
               : -errno;
     if (err) {
-        return kmr_ctl_fail(err, "cannot write %s: %s", path, strerror(-err));
+        return kmr_ctl_error_file("write", path, err);
     }
     if (kmr_ctl_program_run(KMR_ARGV("dbus-send", "--system", "--print-reply",
                                      "--dest=org.freedesktop.DBus",
@@ -142,15 +139,13 @@ static kmr_err install(const char *policy)
                                      "org.freedesktop.DBus.ReloadConfig"),
                             NULL, TIMEOUT_MS, NULL) != 0) {
         /* The file must differ, so that the next run repeats the reload. */
-        g_autofree char *marked = g_strconcat(policy, "\n", NULL);
-
-        kmr_file_replace(POLICY_DIR, POLICY_NAME, marked);
+        kmr_file_replace(POLICY_DIR, POLICY_NAME, kmr_ctl_text("%s\n", policy));
         return -EIO;
     }
     return 0;
 }
 
-static int guard_dbus_main(const struct kmr_ctl_args *args)
+static int guard_dbus_main(const struct kmr_ctl_args *)
 {
     bool shared = false;
     g_autoptr(GPtrArray) vms = kmr_ctl_guard_list_vms(&shared);
@@ -158,15 +153,14 @@ static int guard_dbus_main(const struct kmr_ctl_args *args)
     g_autoptr(GString) rules =
         g_string_new("<!-- kemarid maintains this file. -->\n"
                      "<busconfig><policy context='mandatory'>\n");
-    g_autofree char *error = NULL;
 
-    (void)args;
     for (unsigned i = 0; i < vms->len; i++) {
         deny_domain(rules, vms->pdata[i]);
         deny_volumes(rules, lookups, vms->pdata[i]);
     }
-    if (!CATCH(&error, deny_devices(rules, lookups->str))) {
-        fprintf(stderr, "keeping the previous rules: %s\n", error);
+    if (deny_devices(rules, lookups->str) != 0) {
+        fprintf(stderr, "keeping the previous rules: %s\n",
+                kmr_ctl_last_error());
         return KMR_CTL_FAILED;
     }
     deny_definitions(rules, vms);
@@ -177,8 +171,8 @@ static int guard_dbus_main(const struct kmr_ctl_args *args)
                                "send_member='AttachDevice'/>\n");
     }
     g_string_append(rules, "</policy></busconfig>\n");
-    if (CATCH(&error, install(rules->str)) != 0) {
-        fprintf(stderr, "%s\n", error);
+    if (install(rules->str) != 0) {
+        fprintf(stderr, "%s\n", kmr_ctl_last_error());
         return KMR_CTL_FAILED;
     }
     return KMR_CTL_SUCCESS;

@@ -32,6 +32,7 @@
 #include "kemarictl/doctor/root_cause.h"
 #include "kemarictl/helper/off_verdict.h"
 #include "kemarictl/helper/verdict.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/vm_resource.h"
 #include "state/statefile.h"
@@ -59,15 +60,15 @@ struct qemu_info {
  */
 static int find_qemu(const char *vm, struct qemu_info *ret_info)
 {
-    char name[KMR_VM_MAX + 8], value[64], path[KMR_QMP_CLIENT_PATH_MAX], *text;
+    char value[64], path[KMR_QMP_CLIENT_PATH_MAX], *text;
     struct qemu_info info = { 0 };
     int err;
 
     if (!kmr_text_is_name(vm) || strlen(vm) >= KMR_VM_MAX) {
         return -EINVAL;
     }
-    snprintf(name, sizeof(name), "%s.pid", vm);
-    err = kmr_statefile_read(KMR_CTL_RUN_DIR, name, &text);
+    err =
+        kmr_statefile_read(KMR_CTL_RUN_DIR, kmr_ctl_text("%s.pid", vm), &text);
     if (err == 0) {
         /*
          * "want" and "alone" are the stored names of `role` and
@@ -133,18 +134,16 @@ static void spare_qemu(void *data)
     kmr_loop_stop();
 }
 
-static void on_dead(const struct kmr_proc *proc, void *user)
+static void on_dead(const struct kmr_proc *, void *user)
 {
     struct shutdown *shutdown = user;
 
-    (void)proc;
     shutdown->dead = true;
     kmr_loop_stop();
 }
 
-static void on_timeout(void *data)
+static void on_timeout(void *)
 {
-    (void)data;
     kmr_loop_stop();
 }
 
@@ -229,16 +228,13 @@ static void stop_qemu(struct shutdown *shutdown, const char *instance,
 /* Without the pid file, the next `monitor` reports "not running". */
 static void remove_pid_file(const char *vm)
 {
-    char path[sizeof(KMR_CTL_RUN_DIR) + KMR_VM_MAX + 8];
-
-    snprintf(path, sizeof(path), KMR_CTL_RUN_DIR "/%s.pid", vm);
-    unlink(path);
+    unlink(kmr_ctl_text(KMR_CTL_RUN_DIR "/%s.pid", vm));
 }
 
 /* Tells the next kemarid that Pacemaker takes the instance for stopped. */
 static void record_stop(const char *vm)
 {
-    g_autofree char *path = g_strdup_printf(KMR_CTL_RUN_DIR "/%s.pid", vm);
+    const char *path = kmr_ctl_text(KMR_CTL_RUN_DIR "/%s.pid", vm);
     g_autofree char *text = NULL;
     g_autoptr(GString) changed = NULL;
 
@@ -284,10 +280,12 @@ static int fallback_stop(const char *vm, const char *verdict, int timeout_ms,
                 vm, (int)info.proc.pid);
         return KMR_OCF_ERR_GENERIC;
     }
+    const char *kill = shutdown.powerdown_sent
+                           ? "did not power off and was killed"
+                           : "was killed";
+
     fprintf(stderr, "%s: %s (pid %d) %s\n", ipc_error, vm, (int)info.proc.pid,
-            !shutdown.killed          ? "has powered off"
-            : shutdown.powerdown_sent ? "did not power off and was killed"
-                                      : "was killed");
+            shutdown.killed ? kill : "has powered off");
     remove_pid_file(vm);
     return KMR_OCF_SUCCESS;
 }
@@ -357,6 +355,11 @@ static int request_with_retry(const struct kmr_ctl_args *args, int timeout_ms)
     }
 }
 
+static const char *argument(const struct kmr_ctl_args *args, const char *name)
+{
+    return kmr_ipc_value(args->request_count, args->request, name);
+}
+
 static int run_action(const struct kmr_ctl_args *args)
 {
     const char *action = args->operands[0], *vm = args->operands[1], *ipc_error;
@@ -375,21 +378,14 @@ static int run_action(const struct kmr_ctl_args *args)
     ipc_error = kmr_ctl_client_strerror(result);
     /* A slow kemarid knows more than the pid file, so it is not bypassed. */
     if (result == -ENOTCONN && strcmp(action, "stop") == 0) {
-        return fallback_stop(vm,
-                             kmr_ipc_value(args->request_count, args->request,
-                                           "verdict"),
-                             timeout_ms, ipc_error);
+        return fallback_stop(vm, argument(args, "verdict"), timeout_ms,
+                             ipc_error);
     }
     if (result == -ENOTCONN && strcmp(action, "monitor") == 0) {
         return fallback_monitor(vm, ipc_error);
     }
     fprintf(stderr, "%s\n", ipc_error);
     return KMR_OCF_ERR_GENERIC;
-}
-
-static const char *argument(const struct kmr_ctl_args *args, const char *name)
-{
-    return kmr_ipc_value(args->request_count, args->request, name);
 }
 
 static int print_verdict(const char *verdict)

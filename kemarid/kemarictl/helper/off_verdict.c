@@ -6,8 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <glib.h>
-
 #include "core/text.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"

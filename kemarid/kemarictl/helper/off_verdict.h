@@ -15,7 +15,7 @@
  * libvirt had asked for one, and otherwise "none". With "request", the guest
  * still runs, and this only stores that its next power-off is a reboot.
  *
- * Returns a static string, or NULL and a message to g_free(). Prints a line for
+ * Returns a static string, or NULL as in error.h. Prints a line for
  * kemarid's log to stderr.
  */
 const char *kmr_ctl_off_verdict(const char *vm, const char *node,

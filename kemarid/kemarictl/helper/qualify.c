@@ -7,6 +7,7 @@
 #include "common/ipc.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/task.h"
 
@@ -14,7 +15,7 @@
 #define STEP_TIMEOUT_MS 55000u
 #define REQUEST_WAIT_MS 65000
 
-static int request_main(const struct kmr_ctl_args *args)
+static int request_main(const struct kmr_ctl_args *)
 {
     json_auto_t *words = json_loadf(stdin, 0, NULL);
     g_autofree char *out = NULL, *error = NULL;
@@ -22,7 +23,6 @@ static int request_main(const struct kmr_ctl_args *args)
     size_t count = 0;
     int code;
 
-    (void)args;
     while (count < KMR_IPC_ARGS_MAX &&
            (argv[count] = json_string_value(json_array_get(words, count)))) {
         count++;

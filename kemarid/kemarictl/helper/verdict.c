@@ -204,9 +204,10 @@ static bool migration_has_failed(const struct question *q)
 
 static const char *disk_mode(const char *value)
 {
-    return strcmp(value, "own") == 0 ? "replicated"
-           : value[0] == '\0'        ? "shared"
-                                     : value;
+    if (strcmp(value, "own") == 0) {
+        return "replicated";
+    }
+    return *value ? value : "shared";
 }
 
 /* This follows the agent's check_parameters(). */
@@ -282,7 +283,10 @@ static bool loses_storage(const struct question *q)
         if (each->is_vms || !is_storage(each->primitive)) {
             continue;
         }
-        if (!graph && !(graph = plan(q))) {
+        if (!graph) {
+            graph = plan(q);
+        }
+        if (!graph) {
             return false;
         }
         if (kmr_xml_findf(xmlDocGetRootElement(graph),

@@ -14,8 +14,8 @@
  */
 
 /*
- * Reads the CIB, and returns the verdict as a static string. Returns NULL and a
- * message to g_free() if the CIB is unreadable, or lacks the node.
+ * Reads the CIB, and returns the verdict as a static string. Fails with NULL
+ * if the CIB is unreadable, or lacks the node.
  */
 const char *kmr_ctl_verdict(int argc, const char *const *argv);
 

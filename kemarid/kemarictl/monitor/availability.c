@@ -6,8 +6,6 @@
  */
 #include "kemarictl/monitor/availability.h"
 
-#include <string.h>
-
 #include "core/guest_end.h"
 
 #define IS(a, b) (g_strcmp0(a, b) == 0)

@@ -15,9 +15,8 @@ struct sums {
     unsigned takeovers, outages;
 };
 
-static int compare_names(const void *a, const void *b, void *unused)
+static int compare_names(const void *a, const void *b, void *)
 {
-    (void)unused;
     return strverscmp(a, b);
 }
 
@@ -95,9 +94,8 @@ static gboolean add_json(void *name, void *data, void *list)
     return false;
 }
 
-static gboolean widen(void *name, void *unused, void *width)
+static gboolean widen(void *name, void *, void *width)
 {
-    (void)unused;
     *(int *)width = MAX(*(int *)width, (int)strlen(name));
     return false;
 }

@@ -12,7 +12,7 @@
 #include "core/reason.h"
 #include "kemarictl/monitor/availability_report.h"
 #include "kemarictl/monitor/history.h"
-#include "kemarictl/monitor/incident.h"
+#include "kemarictl/monitor/incident_json.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/output.h"

@@ -60,13 +60,12 @@ static int compare_nodes(const void *a, const void *b)
 }
 
 /* kemarid lists its own node first, and the others as they have joined. */
-static int print_health(const json_t *reply, const struct kmr_ctl_args *args)
+static int print_health(const json_t *reply, const struct kmr_ctl_args *)
 {
     g_autoptr(GPtrArray) nodes = g_ptr_array_new();
     json_t *node;
     size_t i;
 
-    (void)args;
     json_array_foreach(json_object_get(reply, "nodes"), i, node) {
         g_ptr_array_add(nodes, node);
     }

@@ -34,20 +34,20 @@ static void print_family(const char *name, const char *type, const char *help)
     printf("# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 
-static void print_label(const char *name, const char *value)
+/* `labels` has a name and a value for each label, and then NULL. */
+static void print_series(const char *name, const char *const *labels,
+                         double number)
 {
-    printf("%s=\"", name);
-    for (; *value; value++) {
-        if (*value == '\n') {
-            fputs("\\n", stdout);
-            continue;
-        }
-        if (*value == '"' || *value == '\\') {
-            putchar('\\');
-        }
-        putchar(*value);
+    printf("%s{", name);
+    for (; *labels; labels += 2) {
+        g_autoptr(GString) value = g_string_new(labels[1]);
+
+        g_string_replace(value, "\\", "\\\\", 0);
+        g_string_replace(value, "\"", "\\\"", 0);
+        g_string_replace(value, "\n", "\\n", 0);
+        printf("%s=\"%s\"%s", labels[0], value->str, labels[2] ? "," : "");
     }
-    putchar('"');
+    printf("} %.12g\n", number);
 }
 
 /* Prints a sample with the label "vm", and `extra_label` unless it is NULL. */
@@ -55,23 +55,20 @@ static void print_sample(const char *name, const struct kmr_info_pair *pair,
                          const char *extra_label, const char *value,
                          double number)
 {
-    printf("%s{", name);
-    print_label("vm", pair->name);
-    if (extra_label) {
-        putchar(',');
-        print_label(extra_label, value);
-    }
-    printf("} %.12g\n", number);
+    print_series(name, KMR_ARGV("vm", pair->name, extra_label, value), number);
 }
 
-/* Prints a family with one sample for each `pair`, which `value` may use. */
-#define PRINT_EACH(pair, pairs, name, type, help, value)           \
-    do {                                                           \
-        print_family(name, type, help);                            \
-        KMR_INFO_EACH(pair, pairs) {                               \
-            print_sample(name, pair, NULL, NULL, (double)(value)); \
-        }                                                          \
+/* Prints a family with a sample for each `pair` that meets `condition`. */
+#define PRINT_SOME(pair, pairs, condition, name, type, help, value)    \
+    do {                                                               \
+        print_family(name, type, help);                                \
+        KMR_INFO_EACH(pair, pairs) {                                   \
+            if (condition) {                                           \
+                print_sample(name, pair, NULL, NULL, (double)(value)); \
+            }                                                          \
+        }                                                              \
     } while (0)
+#define PRINT_EACH(pair, pairs, ...) PRINT_SOME(pair, pairs, true, __VA_ARGS__)
 
 /* Prints the quantiles, which are in microseconds, in seconds. */
 static void print_quantiles(const char *name, const struct kmr_info_pair *pair,
@@ -82,27 +79,6 @@ static void print_quantiles(const char *name, const struct kmr_info_pair *pair,
         print_sample(name, pair, "quantile", "0.5", (double)us->p50 / 1e6);
         print_sample(name, pair, "quantile", "0.95", (double)us->p95 / 1e6);
         print_sample(name, pair, "quantile", "0.99", (double)us->p99 / 1e6);
-    }
-}
-
-static void print_verify(struct kmr_info_pair **pairs)
-{
-    print_family(
-        "kemari_vm_mismatch_bytes", "gauge",
-        "Size of the blocks that are known to differ between the replicas.");
-    KMR_INFO_EACH(pair, pairs) {
-        if (pair->verify.present) {
-            print_sample("kemari_vm_mismatch_bytes", pair, NULL, NULL,
-                         (double)pair->verify.mismatch_bytes);
-        }
-    }
-    print_family("kemari_vm_verified_timestamp_seconds", "gauge",
-                 "Time when the last verification finished, or 0.");
-    KMR_INFO_EACH(pair, pairs) {
-        if (pair->verify.present) {
-            print_sample("kemari_vm_verified_timestamp_seconds", pair, NULL,
-                         NULL, (double)pair->verify.verified);
-        }
     }
 }
 
@@ -146,7 +122,7 @@ static void print_vms(const struct kmr_ctl_cluster *cluster,
     print_family("kemari_vm_state", "gauge",
                  "Whether the VM is in this state.");
     KMR_INFO_EACH(pair, pairs) {
-        for (size_t k = 0; k < sizeof(states) / sizeof(states[0]); k++) {
+        for (size_t k = 0; k < G_N_ELEMENTS(states); k++) {
             print_sample("kemari_vm_state", pair, "state", states[k],
                          kmr_ctl_pair_status_is_fresh(pair, states[k]));
         }
@@ -181,14 +157,10 @@ static void print_vms(const struct kmr_ctl_cluster *cluster,
     PRINT_EACH(pair, pairs, "kemari_vm_checkpoints_total", "counter",
                "Number of checkpoints since protection started.",
                pair->checkpoints);
-    print_family("kemari_vm_lag_seconds", "gauge",
-                 "Age of the standby's latest checkpoint.");
-    KMR_INFO_EACH(pair, pairs) {
-        if (kmr_ctl_pair_status_is_fresh(pair, "protected")) {
-            print_sample("kemari_vm_lag_seconds", pair, NULL, NULL,
-                         (double)pair->lag_ms / 1e3);
-        }
-    }
+    PRINT_SOME(pair, pairs, kmr_ctl_pair_status_is_fresh(pair, "protected"),
+               "kemari_vm_lag_seconds", "gauge",
+               "Age of the standby's latest checkpoint.",
+               (double)pair->lag_ms / 1e3);
     PRINT_EACH(pair, pairs, "kemari_vm_throttled_ratio", "gauge",
                "Fraction of the last second for which the guest was paused "
                "because it dirties memory too fast.",
@@ -203,7 +175,14 @@ static void print_vms(const struct kmr_ctl_cluster *cluster,
     PRINT_EACH(pair, pairs, "kemari_vm_unreadable_bytes", "gauge",
                "Size of the sectors that no replica can supply.",
                kmr_ctl_pair_status_unreadable_bytes(pair));
-    print_verify(pairs);
+    PRINT_SOME(
+        pair, pairs, pair->verify.present, "kemari_vm_mismatch_bytes", "gauge",
+        "Size of the blocks that are known to differ between the replicas.",
+        pair->verify.mismatch_bytes);
+    PRINT_SOME(pair, pairs, pair->verify.present,
+               "kemari_vm_verified_timestamp_seconds", "gauge",
+               "Time when the last verification finished, or 0.",
+               pair->verify.verified);
     PRINT_EACH(pair, pairs, "kemari_vm_backup_timestamp_seconds", "gauge",
                "Time when the last successful backup began, or 0.",
                kmr_ctl_last_backup_available(cluster, pair->name).began);
@@ -232,9 +211,9 @@ static void print_sites(const xmlNode *config)
     print_family(name, "gauge",
                  "Time up to which the secondary site has all writes, or 0.");
     json_array_foreach(records, i, record) {
-        struct kmr_info_pair pair = { .name = kmr_ctl_json_str(record, "vm") };
-
-        print_sample(name, &pair, "role", kmr_ctl_json_str(record, "role"),
+        print_series(name,
+                     KMR_ARGV("vm", kmr_ctl_json_str(record, "vm"), "role",
+                              kmr_ctl_json_str(record, "role")),
                      (double)kmr_ctl_json_int(record, "copied"));
     }
 }
@@ -248,14 +227,13 @@ static void print_operations(const json_t *operations)
     print_family(name, "gauge",
                  "Whether this operation was interrupted; 0 while it runs.");
     json_array_foreach(operations, i, operation) {
-        printf("%s{", name);
-        for (const char *const *key =
-                 KMR_ARGV("vm", "operation", "node", "finish");
-             *key; key++) {
-            print_label(*key, kmr_ctl_json_str(operation, *key));
-            putchar(key[1] ? ',' : '}');
-        }
-        printf(" %d\n", !kmr_ctl_json_bool(operation, "running"));
+        print_series(name,
+                     KMR_ARGV("vm", kmr_ctl_json_str(operation, "vm"),
+                              "operation",
+                              kmr_ctl_json_str(operation, "operation"), "node",
+                              kmr_ctl_json_str(operation, "node"), "finish",
+                              kmr_ctl_json_str(operation, "finish")),
+                     !kmr_ctl_json_bool(operation, "running"));
     }
 }
 
@@ -271,12 +249,10 @@ static void print_conditions(struct kmr_info_unmet **diagnosis)
     KMR_INFO_EACH(unmet, diagnosis) {
         if (g_hash_table_add(seen, g_strjoin("\n", unmet->id, unmet->vm,
                                              unmet->node, NULL))) {
-            printf("%s{id=\"%s\",verdict=\"%s\",", name, unmet->id,
-                   unmet->verdict);
-            print_label("vm", unmet->vm);
-            putchar(',');
-            print_label("node", unmet->node);
-            puts("} 1");
+            print_series(name,
+                         KMR_ARGV("id", unmet->id, "verdict", unmet->verdict,
+                                  "vm", unmet->vm, "node", unmet->node),
+                         1);
         }
     }
 }
@@ -291,10 +267,10 @@ static void print_nodes(const json_t *nodes)
                  "Whether the node's hardware health has this color.");
     json_array_foreach(nodes, i, node) {
         for (int k = 0; k < 4; k++) {
-            fputs("kemari_node_health{", stdout);
-            print_label("node", kmr_ctl_json_str(node, "node"));
-            printf(",color=\"%s\"} %d\n", colors[k],
-                   kmr_ctl_json_is(node, "health", colors[k]));
+            print_series("kemari_node_health",
+                         KMR_ARGV("node", kmr_ctl_json_str(node, "node"),
+                                  "color", colors[k]),
+                         kmr_ctl_json_is(node, "health", colors[k]));
         }
     }
 }

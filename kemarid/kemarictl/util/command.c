@@ -2,10 +2,8 @@
 /* Parses the command line of kemarictl, and prints its help. See command.h. */
 #include "kemarictl/util/command.h"
 
-#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -13,6 +11,7 @@
 
 #include "common/vm_id.h"
 #include "config.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/terminal.h"
 
 static GList *commands; /* sorted by group and name */
@@ -255,15 +254,12 @@ int kmr_ctl_command_timeout_ms(const struct kmr_ctl_args *args,
                                const char *option, int default_ms, int max_ms)
 {
     const char *text = kmr_ctl_command_value(args, option);
-    char *end;
-    long ms;
+    gint64 ms;
 
     if (!text) {
         return default_ms;
     }
-    errno = 0;
-    ms = strtol(text, &end, 10);
-    if (errno || end == text || *end || ms < 1 || ms > max_ms) {
+    if (!g_ascii_string_to_signed(text, 10, 1, max_ms, &ms, NULL)) {
         usage_error(args->command,
                     "invalid timeout: %s must be between 1 and %d", option,
                     max_ms);
@@ -295,9 +291,9 @@ bool kmr_ctl_command_confirm_busy(const char *verb, const char *name,
            g_ascii_tolower(answer[0]) == 'y';
 }
 
-static GStrv split_synopsis(const struct kmr_ctl_command *command)
+static char **split_synopsis(const struct kmr_ctl_command *command)
 {
-    return g_strsplit(command->operands ? command->operands : "", " ", -1);
+    return kmr_ctl_split(command->operands ? command->operands : "", " ");
 }
 
 static void append_word(GString *line, const char *word)
@@ -311,7 +307,7 @@ static void append_word(GString *line, const char *word)
 
 char *kmr_ctl_command_line(const struct kmr_ctl_args *args)
 {
-    g_auto(GStrv) words = split_synopsis(args->command);
+    char **words = split_synopsis(args->command);
     GString *line = g_string_new("kemarictl ");
 
     g_string_append(line, args->command->name);
@@ -363,7 +359,7 @@ static int add_name(struct kmr_ctl_args *args, GString *name, const char *word)
 static void count_operands(const struct kmr_ctl_command *command, int *ret_min,
                            int *ret_max)
 {
-    g_auto(GStrv) words = split_synopsis(command);
+    char **words = split_synopsis(command);
 
     *ret_min = *ret_max = 0;
     for (char **word = words; *word; word++) {
@@ -394,27 +390,23 @@ static const struct kmr_ctl_option *find_option(
 /* Returns true if `arg` is an option whose value is the next argument. */
 static bool lacks_value(const struct kmr_ctl_command *command, const char *arg)
 {
-    g_autofree char *joined = g_strconcat(arg, "=", NULL);
-
-    return !strchr(arg, '=') && find_option(command, joined);
+    return !strchr(arg, '=') && find_option(command, kmr_ctl_text("%s=", arg));
 }
 
 /* The commands know a VM only by its ID, which lasts until the exit. */
 static const char *convert_operand(const struct kmr_ctl_args *args,
                                    const char *arg)
 {
-    g_auto(GStrv) words = split_synopsis(args->command);
+    char **words = split_synopsis(args->command);
     const char *word = (unsigned)args->operand_count < g_strv_length(words)
                            ? words[args->operand_count]
                            : "";
-    g_autofree char *vm = NULL;
 
     if ((!strstr(word, "VM") && !strstr(word, "DOMAIN")) ||
         !kmr_vm_id_is_domain_name(arg)) {
         return arg;
     }
-    vm = kmr_vm_id(arg);
-    return g_intern_string(vm);
+    return kmr_ctl_keep(kmr_vm_id(arg), g_free);
 }
 
 /*
@@ -490,13 +482,12 @@ static int validate(struct kmr_ctl_args *args)
 int kmr_ctl_command_dispatch(int argc, char **argv,
                              int (*run)(const struct kmr_ctl_args *args))
 {
-    g_autoptr(GPtrArray) joined = g_ptr_array_new_with_free_func(g_free);
     g_autoptr(GString) name = g_string_new(NULL);
     struct kmr_ctl_args args = { 0 };
     bool only_operands = false;
 
     for (int i = 1; i < argc; i++) {
-        char *arg = argv[i];
+        const char *arg = argv[i];
         bool all = strcmp(arg, "--help-all") == 0;
 
         if (only_operands) {
@@ -510,8 +501,7 @@ int kmr_ctl_command_dispatch(int argc, char **argv,
             continue;
         }
         if (i + 1 < argc && lacks_value(args.command, arg)) {
-            arg = g_strjoin("=", arg, argv[++i], NULL);
-            g_ptr_array_add(joined, arg);
+            arg = kmr_ctl_text("%s=%s", arg, argv[++i]);
         }
         if (all || strcmp(arg, "--help") == 0 || strcmp(arg, "-h") == 0) {
             kmr_ctl_terminal_start(false);

@@ -4,7 +4,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include <glib.h>
@@ -194,12 +193,11 @@ static void print_members(json_t *root)
     json_t *value;
 
     json_object_foreach(root, key, value) {
-        char *text = json_is_string(value)
-                         ? strdup(json_string_value(value))
-                         : json_dumps(value, JSON_ENCODE_ANY | JSON_COMPACT);
+        g_autofree char *json =
+            json_dumps(value, JSON_ENCODE_ANY | JSON_COMPACT);
 
-        printf("%s: %s\n", key, text ? text : "");
-        free(text);
+        printf("%s: %s\n", key,
+               json_is_string(value) ? json_string_value(value) : json);
     }
 }
 

@@ -17,6 +17,7 @@
 #include "hypervisor/virt.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/effect.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/settings.h"
 
 #define LIST_TIMEOUT_MS 30000u
@@ -36,12 +37,8 @@ static GStrv join(const char *const *first, const char *const *second)
 {
     g_autoptr(GStrvBuilder) builder = g_strv_builder_new();
 
-    for (; *first; first++) {
-        g_strv_builder_add(builder, *first);
-    }
-    for (; *second; second++) {
-        g_strv_builder_add(builder, *second);
-    }
+    g_strv_builder_addv(builder, (const char **)first);
+    g_strv_builder_addv(builder, (const char **)second);
     return g_strv_builder_end(builder);
 }
 
@@ -157,7 +154,6 @@ static bool needs_uuid(const char *vm)
 kmr_err kmr_ctl_program_virsh_domain(const char *vm, char **ret_word)
 {
     g_autofree char *out = NULL, *name = NULL;
-    g_auto(GStrv) lines = NULL;
 
     if (!needs_uuid(vm)) {
         *ret_word = g_strdup(vm);
@@ -165,8 +161,7 @@ kmr_err kmr_ctl_program_virsh_domain(const char *vm, char **ret_word)
     }
     TRY(run_virsh(KMR_ARGV("list", "--all", "--uuid", "--name"), NULL,
                   LIST_TIMEOUT_MS, &out));
-    lines = g_strsplit(out, "\n", -1);
-    for (char **line = lines; *line; line++) {
+    for (char **line = kmr_ctl_split(out, "\n"); *line; line++) {
         const char *space = strchr(*line, ' ');
 
         if (space && kmr_vm_id_is(vm, space + 1)) {
@@ -215,13 +210,11 @@ kmr_err kmr_ctl_program_virsh(const char *const *args, const char *input,
 kmr_err kmr_ctl_program_virsh_lists(const char *const *args, const char *name)
 {
     g_autofree char *out = NULL;
-    g_auto(GStrv) lines = NULL;
 
     if (kmr_ctl_program_virsh(args, NULL, LIST_TIMEOUT_MS, &out) != 0) {
         return -EIO;
     }
-    lines = g_strsplit(out, "\n", -1);
-    for (char **line = lines; *line; line++) {
+    for (char **line = kmr_ctl_split(out, "\n"); *line; line++) {
         if (strcmp(*line, name) == 0 || kmr_vm_id_is(name, *line)) {
             return 1;
         }
@@ -252,7 +245,6 @@ kmr_err kmr_ctl_program_await(struct kmr_ctl_program_job *job, char **ret_out)
     g_free(job);
     return err;
 }
-
 
 kmr_err kmr_ctl_program_foreground(const char *const *argv)
 {

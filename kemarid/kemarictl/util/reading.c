@@ -231,13 +231,12 @@ static int run_request(void)
                                     run_reading);
 }
 
-static int serve_main(const struct kmr_ctl_args *args)
+static int serve_main(const struct kmr_ctl_args *)
 {
     KMR_CTL_FD_AUTO int errors = memfd_create("stderr", MFD_CLOEXEC);
     g_autoptr(GString) trailer = g_string_new(NULL);
     int status;
 
-    (void)args;
     prctl(PR_SET_PDEATHSIG, SIGKILL); /* Only kemarid has the deadline. */
     set_timeout(STDIN_FILENO, SO_SNDTIMEO, SEND_TIMEOUT_S);
     if (errors < 0 || send(STDIN_FILENO, GREETING, 1, 0) != 1 ||

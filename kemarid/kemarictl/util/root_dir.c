@@ -89,9 +89,7 @@ kmr_err kmr_ctl_root_dir_make(const char *path)
     g_autofree char *name = g_path_get_basename(path);
     KMR_CTL_FD_AUTO int dir = open_directory(above, true);
 
-    if (dir < 0) {
-        return dir;
-    }
+    TRY(MIN(dir, 0));
     if (mkdirat(dir, name, 0700) == 0 ? fsync(dir) != 0 : errno != EEXIST) {
         return fail("create", path, NULL);
     }
@@ -125,9 +123,7 @@ kmr_err kmr_ctl_root_dir_open(const char *path, const char *name)
     KMR_CTL_FD_AUTO int fd = -1;
     struct stat status;
 
-    if (dir < 0) {
-        return dir;
-    }
+    TRY(MIN(dir, 0));
     if (fstatat(dir, name, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
         !S_ISREG(status.st_mode)) {
         return kmr_ctl_fail(-EPERM, "%s/%s is not a regular file", path, name);
@@ -142,9 +138,7 @@ kmr_err kmr_ctl_root_dir_create(const char *path, const char *name)
     KMR_CTL_FD_AUTO int dir = open_directory(path, false);
     int fd;
 
-    if (dir < 0) {
-        return dir;
-    }
+    TRY(MIN(dir, 0));
     unlinkat(dir, name, 0);
     fd = openat(dir, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     return fd < 0 ? fail("create", path, name) : fd;

@@ -62,14 +62,15 @@ static int open_socket(bool server, const char *host, unsigned port)
     g_autofree char *service = g_strdup_printf("%u", port);
     g_autofree char *bare = g_strstrip(g_strdelimit(g_strdup(host), "[]", ' '));
     struct addrinfo *at;
-    int fd, one = 1;
 
     if (getaddrinfo(bare, service, &hints, &at) != 0) {
         return -1;
     }
-    if ((fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0)) >= 0) {
+    int fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+    if (fd >= 0) {
         set_timeout(fd, ATTEMPT_S);
-        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
+        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){ 1 }, sizeof(int));
         if (server ? bind(fd, at->ai_addr, at->ai_addrlen) || listen(fd, 1)
                    : connect(fd, at->ai_addr, at->ai_addrlen)) {
             kmr_ctl_fd_close(&fd);
@@ -110,8 +111,8 @@ static bool shake_hands(struct kmr_ctl_tls_channel *channel, int fd)
 
     g_clear_pointer(&channel->session, gnutls_deinit);
     kmr_ctl_fd_close(&channel->fd);
-    if ((channel->fd = fd) < 0 ||
-        gnutls_init(&channel->session, side | GNUTLS_NO_SIGNAL) ||
+    channel->fd = fd;
+    if (fd < 0 || gnutls_init(&channel->session, side | GNUTLS_NO_SIGNAL) ||
         gnutls_priority_set_direct(channel->session, PRIORITY, NULL) ||
         gnutls_credentials_set(channel->session, GNUTLS_CRD_PSK, credentials)) {
         return false;

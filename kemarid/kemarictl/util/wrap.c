@@ -117,9 +117,10 @@ static void append_command(struct page *page, const char *at, const char *end)
 /* Returns the end of what stays together: a command, a quotation or a word. */
 static const char *skip_unit(const char *line, const char *word)
 {
-    return begins_command(line, word) ? skip_command(word)
-           : *word == '\''            ? skip_argument(word)
-                                      : word + strcspn(word, " ");
+    if (begins_command(line, word)) {
+        return skip_command(word);
+    }
+    return *word == '\'' ? skip_argument(word) : word + strcspn(word, " ");
 }
 
 /* Returns the width of the longest path or quotation that can fit a line. */

@@ -7,7 +7,6 @@
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/settings.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/cib_rule.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/vm_resource.h"
@@ -28,7 +27,6 @@ static uint32_t memory_mib(const xmlNode *config, const char *vm,
     }
     return domain ? (uint32_t)MIN(domain->memory_bytes >> 20, INT32_MAX) : 0;
 }
-
 
 /* Returns the <op> of the action that fits the VM's kind of resource, or NULL. */
 static xmlNode *find_op(const xmlNode *config, const char *vm,

@@ -42,14 +42,15 @@ xmlNode *kmr_ctl_cib_put_record(xmlNode *config, const char *id,
 xmlNode *kmr_ctl_cib_ensure_set(xmlNode *resource, const char *kind)
 {
     const char *id = kmr_ctl_cib_prop(resource, "id");
+    xmlNode *set = kmr_xml_findf(resource, "*[@id='%s-%s']", id, kind);
 
-    return kmr_xml_findf(resource, "*[@id='%s-%s']", id, kind)
-               ?: kmr_ctl_cib_put(resource, "<%s id='%s-%s'/>", kind, id, kind);
+    return set ? set
+               : kmr_ctl_cib_put(resource, "<%s id='%s-%s'/>", kind, id, kind);
 }
 
 xmlNode *kmr_ctl_cib_put_copy(xmlNode *parent, const xmlNode *element)
 {
-    g_autofree char *id = kmr_xml_text(kmr_xml_find(element, "@id"));
+    const char *id = kmr_ctl_cib_prop(element, "id");
     xmlNode *copy = xmlDocCopyNode((xmlNode *)element, parent->doc, 1);
     xmlNode *old = kmr_xml_findf(parent, "*[@id='%s']", id);
 
@@ -82,9 +83,11 @@ void kmr_ctl_cib_set_meta(xmlNode *resource, const char *name,
     if (!value) {
         return;
     }
-    xmlNode *set = kmr_xml_find(resource, "meta_attributes[@id][not(rule)]")
-                       ?: kmr_ctl_cib_ensure_set(resource, "meta_attributes");
+    xmlNode *set = kmr_xml_find(resource, "meta_attributes[@id][not(rule)]");
 
+    if (!set) {
+        set = kmr_ctl_cib_ensure_set(resource, "meta_attributes");
+    }
     kmr_ctl_cib_put(set,
                     "<nvpair id='%s-meta_attributes-%s' name='%s' value='%s'/>",
                     kmr_ctl_cib_prop(resource, "id"), name, name, value);

@@ -40,7 +40,6 @@ static const char *property(const xmlNode *element, const char *name)
                                 name);
 }
 
-
 /* ---- Nodes ---- */
 
 const xmlNode *kmr_ctl_intent_node_state(const xmlNode *node)
@@ -66,12 +65,15 @@ gint64 kmr_ctl_intent_shutdown_time(const xmlNode *node)
 
 bool kmr_ctl_intent_is_unmanaged(const xmlNode *primitive, const xmlNode *node)
 {
-    return kmr_ctl_cib_is_true(property(node, "maintenance-mode")) ||
-           kmr_ctl_cib_is_true(node_attribute(node, "maintenance")) ||
-           (primitive ? kmr_ctl_cib_is_false(meta(primitive, "is-managed")) ||
-                            kmr_ctl_cib_is_true(meta(primitive, "maintenance"))
-                      : kmr_ctl_cib_is_false(
-                            property(node, "stop-orphan-resources")));
+    if (kmr_ctl_cib_is_true(property(node, "maintenance-mode")) ||
+        kmr_ctl_cib_is_true(node_attribute(node, "maintenance"))) {
+        return true;
+    }
+    if (!primitive) {
+        return kmr_ctl_cib_is_false(property(node, "stop-orphan-resources"));
+    }
+    return kmr_ctl_cib_is_false(meta(primitive, "is-managed")) ||
+           kmr_ctl_cib_is_true(meta(primitive, "maintenance"));
 }
 
 /* ---- References ---- */

@@ -178,12 +178,15 @@ static GDateTime *parse_date(const char *text)
 {
     g_autoptr(GTimeZone) local = g_time_zone_new_local();
     g_auto(GStrv) parts = g_strsplit_set(text, " T", 3);
-    g_autofree char *iso =
-        parts[0] ? g_strconcat(parts[0], "T", parts[1] ? parts[1] : "00:00:00",
-                               parts[1] ? parts[2] : NULL, NULL)
-                 : NULL;
 
-    return iso ? g_date_time_new_from_iso8601(iso, local) : NULL;
+    if (!parts[0]) {
+        return NULL;
+    }
+    g_autofree char *iso =
+        g_strconcat(parts[0], "T", parts[1] ? parts[1] : "00:00:00",
+                    parts[1] ? parts[2] : NULL, NULL);
+
+    return g_date_time_new_from_iso8601(iso, local);
 }
 
 static bool date_spec_holds(const xmlNode *spec, GDateTime *now)

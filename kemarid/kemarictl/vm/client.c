@@ -110,23 +110,24 @@ kmr_err kmr_ctl_client_call(const char *const *request, int wait_ms,
                             json_t **ret_reply)
 {
     g_autofree char *out = NULL, *error = NULL;
-    int count = 0, code;
 
     TRY(pass_gate(request));
-    while (request[count]) {
-        count++;
+    int code = kmr_ipc_call((int)kmr_info_count(request), request, wait_ms,
+                            &out, &error);
+
+    if (code < 0) {
+        return kmr_ctl_fail(code, "%s", kmr_ctl_client_strerror(code));
     }
-    code = kmr_ipc_call(count, request, wait_ms, &out, &error);
-    if (code != 0) {
+    if (code > 0) {
         return kmr_ctl_fail(code, "%s",
-                            code < 0 ? kmr_ctl_client_strerror(code)
-                            : *error ? error
-                                     : "see: kemarictl events");
+                            *error ? error : "see: kemarictl events");
     }
-    if (ret_reply && !(*ret_reply = json_loads(out, 0, NULL))) {
-        return kmr_ctl_fail(-EBADMSG, "invalid reply from kemarid");
+    if (!ret_reply) {
+        return 0;
     }
-    return 0;
+    *ret_reply = json_loads(out, 0, NULL);
+    return *ret_reply ? 0
+                      : kmr_ctl_fail(-EBADMSG, "invalid reply from kemarid");
 }
 
 kmr_err kmr_ctl_client_get_status(const char *vm,
@@ -176,6 +177,6 @@ int kmr_ctl_client_exit_status(int result)
     if (result >= 0) {
         return result;
     }
-    fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(result));
-    return result == -ENOTCONN ? KMR_CTL_NO_KEMARID : KMR_CTL_FAILED;
+    return kmr_ctl_error_report_call(
+        kmr_ctl_fail(result, "%s", kmr_ctl_client_strerror(result)));
 }

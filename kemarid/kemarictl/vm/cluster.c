@@ -179,7 +179,8 @@ static void load_status(struct kmr_ctl_cluster *cluster, uint32_t timeout_ms)
 
 kmr_err kmr_ctl_cluster_load(struct kmr_ctl_cluster *cluster, unsigned parts)
 {
-    uint32_t timeout_ms = cluster->timeout_ms ?: QUERY_TIMEOUT_MS;
+    uint32_t timeout_ms =
+        cluster->timeout_ms ? cluster->timeout_ms : QUERY_TIMEOUT_MS;
     struct kmr_ctl_program_job *cibadmin = NULL, *crm_mon = NULL;
 
     if (parts & ANY_CIB) {

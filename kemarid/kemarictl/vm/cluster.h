@@ -88,13 +88,15 @@ kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster,
  * Changes the present CIB by `edit`, which gets a copy of the configuration and
  * the further arguments. This serves a step that was not planned in advance.
  */
-#define KMR_CTL_CLUSTER_CHANGE(cluster, edit, ...)                            \
-    ({                                                                        \
-        xmlNode *config_;                                                     \
-                                                                              \
-        kmr_ctl_cluster_begin(cluster, &config_)                            \
-            ?: edit(config_, __VA_ARGS__)                                   \
-            ?: kmr_ctl_cluster_commit(cluster, config_); \
+#define KMR_CTL_CLUSTER_CHANGE(cluster, edit, ...)                         \
+    ({                                                                     \
+        xmlNode *config_;                                                  \
+        int err_ = kmr_ctl_cluster_begin(cluster, &config_);               \
+                                                                           \
+        if (!err_) {                                                       \
+            err_ = edit(config_, __VA_ARGS__);                             \
+        }                                                                  \
+        (kmr_err)(err_ ? err_ : kmr_ctl_cluster_commit(cluster, config_)); \
     })
 
 /* Like kmr_ctl_cluster_edit(), but first loads the CIB if it has changed. */

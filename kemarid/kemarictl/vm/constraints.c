@@ -2,11 +2,10 @@
 /* Translates constraints between a primitive and a promotable clone. */
 #include "kemarictl/vm/constraints.h"
 
-#include <errno.h>
 #include <string.h>
 
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/error.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/cib.h"
 
 /*
@@ -95,15 +94,13 @@ static const struct obstacle unsafe[] = {
 static kmr_err check(const xmlNode *config, const char *id,
                      const struct obstacle *obstacle)
 {
-    g_autofree char *quoted = g_strdup_printf("'%s'", id);
-
     for (; obstacle->path; obstacle++) {
         g_autoptr(GString) path = g_string_new(obstacle->path);
-        g_autofree char *found = NULL;
 
-        g_string_replace(path, "$ID", quoted, 0);
-        found = kmr_xml_text(kmr_xml_findf(config, "%s/@id", path->str));
-        if (found) {
+        g_string_replace(path, "$ID", kmr_ctl_text("'%s'", id), 0);
+        const char *found = kmr_ctl_xml_str(config, "%s/@id", path->str);
+
+        if (*found) {
             g_autoptr(GString) advice = g_string_new(obstacle->advice);
 
             g_string_replace(advice, "$ID", id, 0);
@@ -152,10 +149,9 @@ static const struct reference {
 /* The default of then-action is first-action, which is about to change. */
 static void spell_out_actions(xmlNode *order)
 {
-    char first[16];
+    const char *first = kmr_ctl_xml_str(order, "@first-action");
 
     if (!kmr_xml_find(order, "@then-action")) {
-        kmr_xml_prop(order, "first-action", first, sizeof(first));
         kmr_xml_set(order, "then-action", first[0] ? first : "start");
     }
 }
@@ -170,32 +166,31 @@ static void qualify(xmlNode *element, const struct reference *reference,
     if (reference->role) {
         kmr_xml_set(element, reference->role, promoted ? "Promoted" : NULL);
     } else if (reference->action) {
-        bool ends;
-
         spell_out_actions(element);
-        ends = kmr_xml_findf(element, "@%s[.='stop' or .='demote']",
-                             reference->action);
-        kmr_xml_set(element, reference->action,
-                    promoted ? (ends ? "demote" : "promote")
-                             : (ends ? "stop" : "start"));
+        bool ends = kmr_xml_findf(element, "@%s[.='stop' or .='demote']",
+                                  reference->action);
+        const char *begin = promoted ? "promote" : "start";
+        const char *end = promoted ? "demote" : "stop";
+
+        kmr_xml_set(element, reference->action, ends ? end : begin);
     }
 }
 
 /* `crm_resource --clear` finds what a move or a ban has left by its ID. */
 static void rename_leftover(xmlNode *element, const char *to)
 {
-    g_autofree char *node = kmr_xml_text(
-        kmr_xml_find(element,
-                     "@node | rule/expression[@attribute='#uname']/@value"));
-    g_autofree char *id = NULL;
+    const char *node =
+        kmr_ctl_xml_str(element,
+                        "@node | rule/expression[@attribute='#uname']/@value");
+    const char *id = NULL;
 
     if (kmr_xml_find(element, "@id[.=concat('cli-prefer-', ../@rsc)]")) {
-        id = g_strconcat("cli-prefer-", to, NULL);
-    } else if (node &&
+        id = kmr_ctl_text("cli-prefer-%s", to);
+    } else if (*node &&
                kmr_xml_findf(element,
                              "@id[.=concat('cli-ban-', ../@rsc, '-on-%s')]",
                              node)) {
-        id = g_strconcat("cli-ban-", to, "-on-", node, NULL);
+        id = kmr_ctl_text("cli-ban-%s-on-%s", to, node);
     }
     if (id && !kmr_xml_findf(element, "../*[@id='%s']", id)) {
         kmr_xml_set(element, "id", id);
@@ -215,22 +210,19 @@ static void move_one(xmlNode *element, const struct reference *reference,
     rename_leftover(element, to);
     kmr_xml_set(element, reference->attribute, to);
     qualify(element, reference, to_clone);
-    for (xmlNode *rule = element->children; rule; rule = rule->next) {
-        if (kmr_xml_is(rule, "rule") && kmr_xml_find(rule, "@id")) {
-            qualify(rule, reference, to_clone);
-        }
+    KMR_XML_EACH(rule, element, "rule[@id]") {
+        qualify(rule, reference, to_clone);
     }
 }
 
 void kmr_ctl_constraints_move(xmlNode *config, const char *from, const char *to)
 {
     bool to_clone = kmr_xml_findf(config, "resources/clone[@id='%s']", to);
-    xmlNode *found;
 
     for (size_t i = 0; i < G_N_ELEMENTS(references); i++) {
-        while ((found = kmr_xml_findf(config, ".//%s[@%s='%s'][not(%s)]",
-                                      references[i].element,
-                                      references[i].attribute, from, IS_PIN))) {
+        KMR_XML_EACH(found, config, ".//%s[@%s='%s'][not(%s)]",
+                     references[i].element, references[i].attribute, from,
+                     IS_PIN) {
             move_one(found, &references[i], to, to_clone);
         }
     }
@@ -239,17 +231,14 @@ void kmr_ctl_constraints_move(xmlNode *config, const char *from, const char *to)
 void kmr_ctl_constraints_rename(xmlNode *config, const char *from,
                                 const char *to)
 {
-    xmlNode *found;
-
     for (size_t i = 0; i < G_N_ELEMENTS(references); i++) {
-        while ((found = kmr_xml_findf(config, ".//%s[@%s='%s']",
-                                      references[i].element,
-                                      references[i].attribute, from))) {
+        KMR_XML_EACH(found, config, ".//%s[@%s='%s']", references[i].element,
+                     references[i].attribute, from) {
             rename_leftover(found, to);
             kmr_xml_set(found, references[i].attribute, to);
         }
     }
-    while ((found = kmr_xml_findf(config, ".//*[@id-ref='%s']", from))) {
+    KMR_XML_EACH(found, config, ".//*[@id-ref='%s']", from) {
         kmr_xml_set(found, "id-ref", to);
     }
 }
@@ -274,9 +263,7 @@ static void promote_both(xmlNode *constraint)
 
 static void promote_sets(xmlNode *colocation)
 {
-    xmlNode *set;
-
-    while ((set = kmr_xml_find(colocation, SET_WITHOUT_ROLE))) {
+    KMR_XML_EACH(set, colocation, SET_WITHOUT_ROLE) {
         kmr_xml_set(set, "role", "Promoted");
     }
 }
@@ -288,16 +275,14 @@ static void promote_sets(xmlNode *colocation)
 static void detach_first(xmlNode *order)
 {
     xmlNode *set = kmr_xml_child(order, "resource_set");
-    g_autofree char *id = kmr_xml_text(kmr_xml_find(order, "@id"));
-    g_autofree char *first = kmr_xml_text(kmr_xml_find(set, "*[1]/@id"));
-    g_autofree char *then = kmr_xml_text(kmr_xml_find(set, "*[2]/@id"));
+    const char *id = kmr_ctl_xml_str(order, "@id");
+    const char *first = kmr_ctl_xml_str(set, "*[1]/@id");
+    const char *then = kmr_ctl_xml_str(set, "*[2]/@id");
     xmlNode *plain = order;
 
     if (kmr_xml_find(set, "*[3]")) {
-        g_autofree char *name = g_strconcat(id, "-", first, NULL);
-
         plain = xmlAddPrevSibling(order, xmlCopyNode(order, 2));
-        kmr_xml_set(plain, "id", name);
+        kmr_xml_set(plain, "id", kmr_ctl_text("%s-%s", id, first));
         kmr_xml_drop(kmr_xml_find(set, "*[1]"));
     } else {
         kmr_xml_drop(set);
@@ -340,9 +325,9 @@ void kmr_ctl_constraints_complete(xmlNode *config, GString *changes)
 
     for (size_t i = 0; i < G_N_ELEMENTS(incomplete); i++) {
         while ((found = kmr_xml_find(constraints, incomplete[i].path))) {
-            g_autofree char *id = kmr_xml_text(kmr_xml_find(found, "@id"));
-            g_autofree char *line = g_strdup_printf(
-                "The constraint %s now applies to the promoted role.\n", id);
+            const char *line = kmr_ctl_text(
+                "The constraint %s now applies to the promoted role.\n",
+                kmr_ctl_xml_str(found, "@id"));
 
             incomplete[i].complete(found);
             if (!strstr(changes->str, line)) {
@@ -368,8 +353,8 @@ xmlNode *kmr_ctl_constraints_pin(xmlNode *config, const char *id,
 void kmr_ctl_constraints_opt_in(xmlNode *config, const char *resource,
                                 const char *node)
 {
-    g_autofree char *id = g_strconcat(resource, "-kemari-allow", NULL);
-    g_autofree char *earlier = g_strdup_printf(
+    const char *id = kmr_ctl_text("%s-kemari-allow", resource);
+    const char *earlier = kmr_ctl_text(
         "*[@id='%s' or (@rsc='%s' and contains(@id, '-kemari-allow'))]", id,
         resource);
     xmlNode *constraints = kmr_xml_child(config, "constraints");

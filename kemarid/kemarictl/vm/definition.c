@@ -26,7 +26,6 @@
 
 #include "common/vm_id.h"
 #include "core/text.h"
-#include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
@@ -152,10 +151,10 @@ static bool has_valid_origin(const struct kmr_ctl_definition *definition)
 
 static kmr_err check_format(const xmlNode *template, const char *vm)
 {
-    g_autofree char *what = g_strconcat("the definition of ", vm, NULL);
     g_autofree char *version = read_value(template, vm, "format");
 
-    return kmr_ctl_format_check(what, version, FORMAT_VERSION);
+    return kmr_ctl_format_check(kmr_ctl_text("the definition of %s", vm),
+                                version, FORMAT_VERSION);
 }
 
 /* Returns the definition in `template`, or NULL if it is unreadable. */
@@ -165,7 +164,6 @@ static struct kmr_ctl_definition *parse_template(const xmlNode *template,
     struct kmr_ctl_definition *definition =
         g_new0(struct kmr_ctl_definition, 1);
     g_autofree char *disks = read_value(template, vm, "disks");
-
 
     definition->vm = g_strdup(vm);
     definition->xml = read_value(template, vm, "domain");
@@ -220,17 +218,16 @@ GStrv kmr_ctl_definition_list(const xmlNode *config)
 }
 
 /* A file does not have to name the image, which kemarid then adds. */
-static void add_tpm_image(struct kmr_ctl_definition *definition)
+static kmr_err add_tpm_image(struct kmr_ctl_definition *definition)
 {
-    xmlDoc *doc = kmr_xml_parse(definition->xml, strlen(definition->xml));
+    struct kmr_ctl_domain *domain = definition->domain;
 
-    if (doc && kmr_domxml_tpm_add_image(xmlDocGetRootElement(doc), NULL,
-                                        definition->storage ==
-                                            KMR_CTL_STORAGE_REPLICATED)) {
-        g_free(definition->xml);
-        definition->xml = kmr_xml_dump(doc, "UTF-8");
+    if (!kmr_domxml_tpm_add_image(domain->root, NULL, domain->replicated)) {
+        return 0;
     }
-    xmlFreeDoc(doc);
+    g_free(definition->xml);
+    definition->xml = kmr_xml_dump(domain->root->doc, "UTF-8");
+    return kmr_ctl_domain_refresh(domain);
 }
 
 static kmr_err read_from_file(const char *vm,
@@ -248,11 +245,9 @@ static kmr_err read_from_file(const char *vm,
             resource->id, resource->disks);
     }
     if (kmr_ctl_definition_file_read(resource->config, &definition->xml,
-                                     NULL) != 0) {
-        return -EIO;
-    }
-    add_tpm_image(definition);
-    if (parse_domain(definition, resource->config) != 0) {
+                                     NULL) != 0 ||
+        parse_domain(definition, resource->config) != 0 ||
+        add_tpm_image(definition) != 0) {
         return -EIO;
     }
     definition->vm = g_strdup(vm);
@@ -278,7 +273,6 @@ struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
     const xmlNode *primitive)
 {
     struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
-
     struct kmr_ctl_definition *definition = NULL;
 
     if (!resource.config[0]) {

@@ -30,8 +30,7 @@ enum kmr_ctl_storage {
 struct kmr_ctl_definition {
     char *vm;
     char *xml;
-    struct kmr_ctl_domain
-        *domain; /* the parsed `xml`, which each reader sets */
+    struct kmr_ctl_domain *domain; /* the parsed `xml`; each reader sets it */
     enum kmr_ctl_storage storage;
     char *origin; /* with replicated disks, the node with the initial data */
     char *file;   /* the resource's `config` parameter, or NULL */
@@ -76,7 +75,8 @@ kmr_err kmr_ctl_definition_validate(
     const struct kmr_ctl_definition *definition);
 
 /*
- * Validates a definition, and creates or replaces it. The caller holds the VM's lock from before it got the definition.
+ * Validates a definition, and creates or replaces it. The caller holds the VM's
+ * lock from before it got the definition.
  */
 kmr_err kmr_ctl_definition_set(xmlNode *config,
                                const struct kmr_ctl_definition *definition);

@@ -12,7 +12,9 @@
 
 #include "common/file.h"
 #include "common/job.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
 
 #define PROBE_MS 2000u
 /* Many files may be on one hung server, and their timeouts would add up. */
@@ -44,28 +46,23 @@ static const char *find_objection(int fd)
 }
 
 kmr_err kmr_ctl_definition_file_read(const char *path, char **ret_text,
-                                     struct kmr_domxml **ret_dom)
+                                     char **ret_vm)
 {
     /* One extra byte reveals an oversized file, and one is for the NUL. */
     const size_t size = KMR_DOMXML_TEXT_MAX + 2;
     g_autofree char *text = g_malloc(size);
     /* O_PATH neither waits for a FIFO, nor opens a device. */
-    int fd = open(path, O_PATH | O_CLOEXEC);
+    KMR_CTL_FD_AUTO int fd = open(path, O_PATH | O_CLOEXEC);
     const char *objection = fd < 0 ? strerror(errno) : find_objection(fd);
     ssize_t len =
         objection ? 0 : kmr_file_read(text, size, "/proc/self/fd/%d", fd);
-    struct kmr_domxml_error error = { 0 };
 
-    if (fd >= 0) {
-        close(fd);
-    }
     if (objection || len < 0) {
         return kmr_ctl_fail(-EINVAL, "%s: %s", path,
                             objection ? objection : strerror((int)-len));
     }
-    if (ret_dom &&
-        kmr_domxml_read_text(text, (size_t)len, path, ret_dom, &error) != 0) {
-        return kmr_ctl_fail(-EINVAL, "%s", error.text);
+    if (ret_vm) {
+        *ret_vm = kmr_ctl_domain_vm_in(text, (size_t)len);
     }
     if (ret_text) {
         *ret_text = g_strdup(text);

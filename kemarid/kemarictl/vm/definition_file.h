@@ -10,18 +10,17 @@
 
 #include <sys/stat.h>
 
-#include "hypervisor/domxml.h"
 #include "kemarictl/util/error.h"
 
 /* Returns true if users other than root can write the file. */
 bool kmr_ctl_definition_file_is_exposed(const struct stat *file);
 
 /*
- * Gets the text and the parsed domain; either output may be NULL. The call may
- * block on the file's storage. Returns 0, or -EINVAL and a message to g_free().
+ * Gets the text, and the ID of its VM or NULL, to g_free(). Either output is
+ * optional. The call may block on the file's storage, and fails with -EINVAL.
  */
 kmr_err kmr_ctl_definition_file_read(const char *path, char **ret_text,
-                                     struct kmr_domxml **ret_dom);
+                                     char **ret_vm);
 
 /*
  * Returns false if a read of the file takes more than 2 s. Ask this before you

@@ -6,6 +6,7 @@
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/pacemaker.h"
 
@@ -14,29 +15,25 @@
 #define CANCEL_NAME "cancel/%s"
 #define CANCEL_TIMEOUT_MS 60000u /* The drain may be asking Pacemaker. */
 
-
 kmr_err kmr_ctl_drained_announce(const char *node,
                                  struct kmr_ctl_lock **ret_lock)
 {
-    g_autofree char *name = g_strdup_printf(LOCK_NAME, node);
-
-    return kmr_ctl_lock_acquire(name, "drain", NULL, ret_lock);
+    return kmr_ctl_lock_acquire(kmr_ctl_text(LOCK_NAME, node), "drain", NULL,
+                                ret_lock);
 }
 
 bool kmr_ctl_drained_is_announced(const char *node)
 {
-    g_autofree char *name = g_strdup_printf(LOCK_NAME, node);
-
-    return kmr_ctl_lock_is_held(name, "");
+    return kmr_ctl_lock_is_held(kmr_ctl_text(LOCK_NAME, node), "");
 }
 
 /* The request is a lock, so that it cannot outlast this process. */
 kmr_err kmr_ctl_drained_cancel(const char *node)
 {
-    g_autofree char *name = g_strdup_printf(CANCEL_NAME, node);
     struct kmr_ctl_wait wait = { .timeout_ms = CANCEL_TIMEOUT_MS };
     struct kmr_ctl_lock *request = NULL;
-    int err = kmr_ctl_lock_acquire(name, "drain", NULL, &request);
+    int err = kmr_ctl_lock_acquire(kmr_ctl_text(CANCEL_NAME, node), "drain",
+                                   NULL, &request);
 
     while (!err && kmr_ctl_drained_is_announced(node)) {
         if (!kmr_ctl_wait_next(&wait)) {
@@ -52,9 +49,7 @@ kmr_err kmr_ctl_drained_cancel(const char *node)
 
 bool kmr_ctl_drained_is_canceled(const char *node)
 {
-    g_autofree char *name = g_strdup_printf(CANCEL_NAME, node);
-
-    return kmr_ctl_lock_is_held(name, "");
+    return kmr_ctl_lock_is_held(kmr_ctl_text(CANCEL_NAME, node), "");
 }
 
 kmr_err kmr_ctl_drained_check(struct kmr_ctl_cluster *cluster, const char *vm,

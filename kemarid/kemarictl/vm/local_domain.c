@@ -45,6 +45,12 @@ static const char *find_stats(const char *stats, const char *vm)
     return NULL;
 }
 
+static kmr_err query(const char *const *args, char **ret_out)
+{
+    return kmr_ctl_program_virsh(args, NULL, QUERY_TIMEOUT_MS, ret_out) ? -EIO
+                                                                        : 0;
+}
+
 /* Returns -EAGAIN, without a message, while libvirt is changing the state. */
 static kmr_err query_state(const char *vm, enum kmr_ctl_run_state *ret_state)
 {
@@ -53,10 +59,7 @@ static kmr_err query_state(const char *vm, enum kmr_ctl_run_state *ret_state)
     const char *entry;
 
     /* With a domain's name, virsh would fail alike for any cause. */
-    if (kmr_ctl_program_virsh(KMR_ARGV("domstats", "--raw", "--state"), NULL,
-                              QUERY_TIMEOUT_MS, &out) != 0) {
-        return -EIO;
-    }
+    TRY(query(KMR_ARGV("domstats", "--raw", "--state"), &out));
     entry = find_stats(out, vm);
     if (entry && sscanf(entry, " state.state=%d state.reason=%d", &state,
                         &reason) != 2) {
@@ -136,11 +139,8 @@ static kmr_err dump(const char *vm, const char *option,
 {
     g_autofree char *out = NULL;
 
-    if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", "--security-info", "--domain",
-                                       vm, option),
-                              NULL, QUERY_TIMEOUT_MS, &out) != 0) {
-        return -EIO;
-    }
+    TRY(query(KMR_ARGV("dumpxml", "--security-info", "--domain", vm, option),
+              &out));
     return kmr_ctl_domain_parse(out, "libvirt's XML", ret_domain);
 }
 
@@ -185,10 +185,7 @@ kmr_err kmr_ctl_local_domain_qmp(const char *vm, const char *command,
     g_autofree char *out = NULL;
     json_auto_t *reply = NULL;
 
-    if (kmr_ctl_program_virsh(KMR_ARGV("qemu-monitor-command", vm, command),
-                              NULL, QUERY_TIMEOUT_MS, &out) != 0) {
-        return -EIO;
-    }
+    TRY(query(KMR_ARGV("qemu-monitor-command", vm, command), &out));
     reply = json_loads(out, 0, NULL);
     if (!json_object_get(reply, "return")) {
         return kmr_ctl_fail(-EIO, "QEMU: %s",

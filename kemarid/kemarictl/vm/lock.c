@@ -47,18 +47,13 @@ static bool is_self(cpg_handle_t cpg, const struct cpg_address *address)
     return address->nodeid == nodeid && address->pid == (uint32_t)getpid();
 }
 
-static void on_members(cpg_handle_t cpg, const struct cpg_name *group,
+static void on_members(cpg_handle_t cpg, const struct cpg_name *,
                        const struct cpg_address *members, size_t count,
-                       const struct cpg_address *left, size_t left_count,
-                       const struct cpg_address *joined, size_t joined_count)
+                       const struct cpg_address *, size_t,
+                       const struct cpg_address *, size_t)
 {
     struct membership *membership;
 
-    (void)group;
-    (void)left;
-    (void)left_count;
-    (void)joined;
-    (void)joined_count;
     cpg_context_get(cpg, (void **)&membership);
     membership->joined = false;
     membership->earlier = (struct cpg_address){ 0 };

@@ -8,6 +8,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pair_status.h"
@@ -22,9 +23,9 @@
 kmr_err kmr_ctl_move_request(const char *name,
                              const struct kmr_move_request *request)
 {
-    g_autofree char *from = g_strconcat("from=", request->from, NULL);
-    g_autofree char *id = g_strconcat("id=", request->id, NULL);
-    g_autofree char *to = g_strconcat("to=", request->to, NULL);
+    const char *from = kmr_ctl_text("from=%s", request->from);
+    const char *id = kmr_ctl_text("id=%s", request->id);
+    const char *to = kmr_ctl_text("to=%s", request->to);
 
     /* Without an ID, the request is for whichever QEMU is on that node. */
     if (!request->cancel && !request->id[0]) {
@@ -79,9 +80,9 @@ static kmr_err pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
 {
     struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS };
     uint64_t began_ms = kmr_now_ms(), renewed_ms = began_ms;
-    int err = kmr_ctl_move_request(vm->name, request);
 
-    while (!err && kmr_ctl_wait_next(&wait)) {
+    TRY(kmr_ctl_move_request(vm->name, request));
+    while (kmr_ctl_wait_next(&wait)) {
         uint64_t now_ms = kmr_now_ms();
         g_autofree char *progress = NULL;
         const struct kmr_info_spare_plan *plan;
@@ -114,9 +115,6 @@ static kmr_err pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
             kmr_ctl_wait_restart(&wait);
         }
         kmr_ctl_move_show_copy(vm->pair);
-    }
-    if (err) {
-        return err;
     }
     return kmr_ctl_fail(-ETIMEDOUT,
                         "its %s stays on %s; see: kemarictl status %s",

@@ -16,6 +16,11 @@
 
 #define ID "kemari-operand-%s-%s"
 
+void kmr_ctl_operands_set(char *operand, size_t size, const char *text)
+{
+    g_strlcpy(operand, text ? text : "", size);
+}
+
 static const char *digest(const xmlNode *template)
 {
     return kmr_ctl_keep(g_compute_checksum_for_string(
@@ -69,8 +74,10 @@ static char **split(const char *line)
 {
     char **words = NULL;
 
-    g_shell_parse_argv(line, NULL, &words, NULL);
-    return kmr_ctl_keep(words ?: g_new0(char *, 1), (GDestroyNotify)g_strfreev);
+    if (!g_shell_parse_argv(line, NULL, &words, NULL)) {
+        words = g_new0(char *, 1);
+    }
+    return kmr_ctl_keep(words, (GDestroyNotify)g_strfreev);
 }
 
 /* Returns an operand of "kemarictl COMMAND VM ...", from 1 on, or NULL. */

@@ -25,9 +25,10 @@ struct kmr_ctl_operands {
 };
 
 /* Sets an operand of the struct kmr_ctl_unfinished `record`. NULL clears it. */
-#define KMR_CTL_OPERAND_SET(record, name, text)      \
-    g_strlcpy((record)->operands.name, (text) ?: "", \
-              sizeof((record)->operands.name))
+#define KMR_CTL_OPERAND_SET(record, name, text)   \
+    kmr_ctl_operands_set((record)->operands.name, \
+                         sizeof((record)->operands.name), text)
+void kmr_ctl_operands_set(char *operand, size_t size, const char *text);
 
 struct kmr_ctl_unfinished;
 

@@ -38,11 +38,12 @@ bool kmr_ctl_pacemaker_lacks_fencing(const struct kmr_ctl_cluster *cluster)
 unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources)
 {
     unsigned count = 0;
-    char agent[256];
 
-    for (const xmlNode *n = resources->children; n; n = n->next) {
-        if (kmr_xml_prop(n, "resource_agent", agent, sizeof(agent))) {
-            count += strncmp(agent, "stonith:", 8) == 0 &&
+    KMR_CTL_EACH_CHILD(n, resources) {
+        const char *agent = kmr_ctl_cib_prop(n, "resource_agent");
+
+        if (*agent) {
+            count += g_str_has_prefix(agent, "stonith:") &&
                      kmr_xml_prop_is(n, "active", "true") &&
                      kmr_xml_prop_is(n, "failed", "false");
         } else if (kmr_xml_is(n, "clone") || kmr_xml_is(n, "group")) {

@@ -2,8 +2,6 @@
 /* Interprets the status that kemarid reports for a VM. */
 #include "kemarictl/vm/pair_status.h"
 
-#include <string.h>
-
 #include "kemarictl/vm/unfinished.h"
 
 #define LONG_ROUND_MS 10000
@@ -65,9 +63,10 @@ const char *kmr_ctl_pair_status_reason(const struct kmr_info_pair *pair)
 const struct kmr_info_instance *kmr_ctl_pair_status_qemu(
     const struct kmr_info_pair *pair, enum kmr_ctl_role role)
 {
-    return role == KMR_CTL_PRIMARY   ? &pair->primary
-           : role == KMR_CTL_STANDBY ? &pair->standby
-                                     : &pair->spare;
+    if (role == KMR_CTL_PRIMARY) {
+        return &pair->primary;
+    }
+    return role == KMR_CTL_STANDBY ? &pair->standby : &pair->spare;
 }
 
 const char *kmr_ctl_pair_status_role_text(enum kmr_ctl_role role)
@@ -135,7 +134,6 @@ bool kmr_ctl_pair_status_needs_fencing(const struct kmr_info_pair *pair)
     return (!pair->replicated_disks.present && !pair->reserved) ||
            kmr_info_count(pair->voters) == 2;
 }
-
 
 bool kmr_ctl_pair_status_is_outdated(const struct kmr_info_pair *pair)
 {

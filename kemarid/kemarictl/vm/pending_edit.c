@@ -7,6 +7,7 @@
 #include <glib.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/vm_resource.h"
 #include "kemarictl/util/scratch.h"
@@ -24,15 +25,16 @@
 /* Returns the XML of each part of a domain, without its layout. */
 static GPtrArray *list_parts(const char *xml)
 {
+    KMR_CTL_SCRATCH_SCOPE;
     GPtrArray *parts = g_ptr_array_new_with_free_func(g_free);
-    g_autoptr(xmlDoc) doc = kmr_xml_parse(xml, strlen(xml));
-    xmlNode *root = xmlDocGetRootElement(doc);
+    const struct kmr_ctl_domain *domain = kmr_ctl_domain_try(xml);
+    xmlNode *root = domain ? domain->root : NULL;
 
     kmr_xml_drop_all(root, "//text()[not(normalize-space())] | //comment()");
     KMR_XML_EACH(part, root, PARTS) {
         xmlBuffer *buffer = xmlBufferCreate();
 
-        xmlNodeDump(buffer, doc, part, 0, 0);
+        xmlNodeDump(buffer, root->doc, part, 0, 0);
         g_ptr_array_add(parts,
                         g_strdup((const char *)xmlBufferContent(buffer)));
         xmlBufferFree(buffer);
@@ -66,7 +68,6 @@ static void add_names(GString *words, const GPtrArray *parts, GPtrArray *others)
         }
     }
 }
-
 
 kmr_err kmr_ctl_pending_edit_note(xmlNode *config, const char *vm,
                                   const char *old_xml, const char *new_xml,

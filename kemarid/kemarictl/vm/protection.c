@@ -12,6 +12,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pacemaker.h"
@@ -21,7 +22,6 @@
 #define SUSPEND_TIMEOUT_MS 30000u
 #define NO_STANDBY_MS 90000u
 #define RECHECK_MS 30000u
-
 
 /* ---- Checks ---- */
 
@@ -149,7 +149,6 @@ static void print_progress(struct kmr_ctl_wait *wait,
         struct kmr_ctl_vm_resource resource =
             kmr_ctl_vm_resource_of(&vm->cluster, vm->name);
 
-
         kmr_ctl_wait_progress(wait, "  stopped: %s",
                               resource.failure[0]
                                   ? resource.failure
@@ -244,7 +243,7 @@ static bool shows_suspension(const struct kmr_ctl_vm *vm, unsigned seconds)
 static kmr_err set_suspension(struct kmr_ctl_vm *vm, unsigned seconds)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = SUSPEND_TIMEOUT_MS };
-    g_autofree char *duration = g_strdup_printf("%u", seconds);
+    const char *duration = kmr_ctl_text("%u", seconds);
 
     kmr_ctl_wait_restart(&wait);
     while (true) {
@@ -275,10 +274,9 @@ kmr_err kmr_ctl_protection_resume(struct kmr_ctl_vm *vm)
 
 kmr_err kmr_ctl_protection_suspend(struct kmr_ctl_vm *vm, unsigned seconds)
 {
-    int err;
-
     printf("Suspending the protection of %s\n", vm->name);
-    err = set_suspension(vm, seconds);
+    int err = set_suspension(vm, seconds);
+
     /* A request that has failed must not take effect later. */
     if (err) {
         QUIETLY(kmr_ctl_protection_resume(vm));

@@ -12,6 +12,7 @@
 #include "hypervisor/saved_state.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/scratch.h"
 
 #define FILE_PATH KMR_SAVED_STATE_DIR "/%s.undo"
 /* libvirt, Pacemaker and kemarid usually write to the same file system. */
@@ -25,7 +26,7 @@ uint64_t kmr_ctl_undo_space_size(uint64_t bytes)
 
 kmr_err kmr_ctl_undo_space_reserve(const char *vm, uint64_t bytes)
 {
-    g_autofree char *path = g_strdup_printf(FILE_PATH, vm);
+    const char *path = kmr_ctl_text(FILE_PATH, vm);
     KMR_CTL_FD_AUTO int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     uint64_t size = kmr_ctl_undo_space_size(bytes);
     int err = fd < 0 || fallocate(fd, 0, 0, (off_t)size) != 0 ? -errno : 0;
@@ -43,7 +44,7 @@ kmr_err kmr_ctl_undo_space_reserve(const char *vm, uint64_t bytes)
 
 bool kmr_ctl_undo_space_spend(const char *vm)
 {
-    g_autofree char *path = g_strdup_printf(FILE_PATH, vm);
+    const char *path = kmr_ctl_text(FILE_PATH, vm);
     KMR_CTL_FD_AUTO int fd = open(path, O_WRONLY | O_CLOEXEC);
     struct stat status;
 
@@ -55,18 +56,15 @@ bool kmr_ctl_undo_space_spend(const char *vm)
 
 int kmr_ctl_undo_space_take(const char *vm, const char *path)
 {
-    g_autofree char *reserved = g_strdup_printf(FILE_PATH, vm);
-    int fd = open(path,
-                  O_WRONLY | O_CLOEXEC |
-                      (rename(reserved, path) == 0 ? 0 : O_CREAT | O_TRUNC),
-                  0600);
+    bool has_blocks = rename(kmr_ctl_text(FILE_PATH, vm), path) == 0;
+    int fd =
+        open(path, O_WRONLY | O_CLOEXEC | (has_blocks ? 0 : O_CREAT | O_TRUNC),
+             0600);
 
     return fd < 0 ? -errno : fd;
 }
 
 void kmr_ctl_undo_space_free(const char *vm)
 {
-    g_autofree char *path = g_strdup_printf(FILE_PATH, vm);
-
-    unlink(path);
+    unlink(kmr_ctl_text(FILE_PATH, vm));
 }

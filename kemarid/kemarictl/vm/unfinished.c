@@ -13,6 +13,7 @@
 
 #include "common/format.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/util/format.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/lock.h"
@@ -56,23 +57,21 @@ kmr_err kmr_ctl_unfinished_forget(xmlNode *config, const char *vm)
     return kmr_ctl_cib_remove(config, kmr_ctl_text(RECORD_ID "%s", vm));
 }
 
-/* Returns why the record is unusable, as a text to g_free(), or NULL. */
-static char *check_record(const char *vm, GStrv lines)
+static kmr_err check_record(const char *vm, GStrv lines)
 {
-    g_autofree char *what = g_strconcat("the record " RECORD_ID, vm, NULL);
+    const char *what = kmr_ctl_text("the record " RECORD_ID "%s", vm);
     const char *space = lines[0] ? strchr(lines[0], ' ') : NULL;
-    char *error = NULL;
 
-    if (kmr_format_check(what, space ? space + 1 : NULL, FORMAT_VERSION,
-                         &error) == 0 &&
-        (g_strv_length(lines) != RECORD_LINES ||
-         (unsigned)g_ascii_strtoull(lines[0], NULL, 10) == 0)) {
-        error = g_strdup_printf(
+    TRY(kmr_ctl_format_check(what, space ? space + 1 : NULL, FORMAT_VERSION));
+    if (g_strv_length(lines) != RECORD_LINES ||
+        (unsigned)g_ascii_strtoull(lines[0], NULL, 10) == 0) {
+        return kmr_ctl_fail(
+            -EBADMSG,
             "%s is damaged; if no command of %s runs, delete it: cibadmin "
             "--delete --xml-text '<template id=\"" RECORD_ID "%s\"/>'",
             what, vm, vm);
     }
-    return error;
+    return 0;
 }
 
 static void add_record(GHashTable *all, const char *vm, const xmlNode *template)
@@ -81,11 +80,11 @@ static void add_record(GHashTable *all, const char *vm, const xmlNode *template)
     g_autofree char *text =
         g_uri_unescape_string(kmr_ctl_cib_prop(template, "description"), NULL);
     g_auto(GStrv) lines = g_strsplit(text ? text : "", "\n", RECORD_LINES);
-    g_autofree char *error = check_record(vm, lines);
+    g_autofree char *error = NULL;
 
     SET(entry->vm, "%s", vm);
     g_hash_table_replace(all, entry->vm, entry);
-    if (error) {
+    if (CATCH(&error, check_record(vm, lines)) != 0) {
         entry->kind = KMR_CTL_UNFINISHED_UNKNOWN;
         SET(entry->command, "operation");
         SET(entry->unreadable, "%s", error);
@@ -217,7 +216,7 @@ char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished)
 {
     const char *node = unfinished->node[0] ? unfinished->node : "a host";
     const char *undo = unfinished->undo, *vm = unfinished->vm;
-    g_autofree char *lost = NULL;
+    const char *lost = "";
 
     if (unfinished->kind == KMR_CTL_UNFINISHED_UNKNOWN) {
         return g_strdup_printf("an operation on %s is unfinished, and %s", vm,
@@ -229,20 +228,19 @@ char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished)
     }
     /* Only its own node can finish or undo a transfer. */
     if (unfinished->kind == KMR_CTL_UNFINISHED_TRANSFER) {
-        g_autofree char *unpin =
-            g_strdup_printf("pcs constraint delete " PIN_ID "%s; ", vm);
+        const char *unpin =
+            kmr_ctl_text("pcs constraint delete " PIN_ID "%s; ", vm);
 
-        lost = g_strdup_printf("; if %s is lost: %skemarictl cancel %s", node,
-                               unfinished->enforced ? unpin : "", vm);
+        lost = kmr_ctl_text("; if %s is lost: %skemarictl cancel %s", node,
+                            unfinished->enforced ? unpin : "", vm);
     } else if (unfinished->kind == KMR_CTL_UNFINISHED_RESTORE &&
                unfinished->node[0]) {
-        lost =
-            g_strdup_printf("; if %s is lost, finish it on another host", node);
+        lost = kmr_ctl_text("; if %s is lost, finish it on another host", node);
     }
     return g_strdup_printf(
         "the %s of %s is unfinished; to finish it, on %s: %s%s%s%s",
         unfinished->command, unfinished->vm, node, unfinished->finish,
-        *undo ? "; to give it up, there: " : "", undo, lost ? lost : "");
+        *undo ? "; to give it up, there: " : "", undo, lost);
 }
 
 static json_t *to_json(const struct kmr_ctl_unfinished *entry)

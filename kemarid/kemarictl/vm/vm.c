@@ -15,10 +15,10 @@
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/remote.h"
-#include "kemarictl/vm/schedule.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/schedule.h"
 
 #define RESOURCE_TIMEOUT_MS 600000u
 #define INSPECT_TIMEOUT_MS 120000
@@ -99,10 +99,10 @@ static void read_replicas(struct kmr_ctl_vm *vm)
 static void read_status(struct kmr_ctl_vm *vm)
 {
     struct kmr_info_status *status = vm->cluster.status;
+    auto pair = KMR_INFO_FIND(status->pairs, name, vm->name);
 
     /* kemarid does not know a VM that Pacemaker has never started. */
-    vm->pair = KMR_INFO_FIND(status->pairs, name, vm->name)
-                   ?: kmr_ctl_pair_status_none();
+    vm->pair = pair ? pair : kmr_ctl_pair_status_none();
     vm->status = status;
     COPY(vm->node, status->node);
     COPY(vm->primary, vm->pair->primary.node);
@@ -123,7 +123,7 @@ static kmr_err load(struct kmr_ctl_vm *vm, unsigned parts)
         .timeout_ms = vm->cluster.timeout_ms
     };
 
-    vm->pair = vm->pair ?: kmr_ctl_pair_status_none();
+    vm->pair = vm->pair ? vm->pair : kmr_ctl_pair_status_none();
     kmr_ctl_cluster_share(&next, &vm->cluster);
     TRY(kmr_ctl_cluster_load(&next, parts));
     kmr_ctl_cluster_share(&vm->cluster, &next);
@@ -242,10 +242,9 @@ static kmr_err require_site(struct kmr_ctl_vm *vm)
 /* kemarid learns of the replicas only when Pacemaker starts the resource. */
 static kmr_err check_first_boot(const struct kmr_ctl_vm *vm)
 {
-    g_autofree char *metadata = g_strdup_printf(REPLICA_FILE, vm->name);
     const char *origin = vm->definition->origin;
 
-    if (!origin || access(metadata, F_OK) == 0) {
+    if (!origin || access(kmr_ctl_text(REPLICA_FILE, vm->name), F_OK) == 0) {
         return kmr_ctl_fail(
             -ESTALE,
             "kemarid on %s does not know which replica of %s is current; "
@@ -260,8 +259,8 @@ static kmr_err check_first_boot(const struct kmr_ctl_vm *vm)
                      vm->node, vm->name, origin);
 }
 
-/* Returns what to do if the local replica is refused, to g_free(). */
-static char *advise(struct kmr_ctl_vm *vm)
+/* Returns what to do if the local replica is refused. */
+static const char *advise(struct kmr_ctl_vm *vm)
 {
     const char *node = vm->generation == 0 ? vm->definition->origin : NULL;
 
@@ -275,25 +274,23 @@ static char *advise(struct kmr_ctl_vm *vm)
         }
     }
     return node && strcmp(node, vm->node) != 0
-               ? g_strdup_printf("run this command on %s", node)
-               : g_strdup_printf("see: kemarictl status %s", vm->name);
+               ? kmr_ctl_text("run this command on %s", node)
+               : kmr_ctl_text("see: kemarictl status %s", vm->name);
 }
 
 /*
  * Returns 0 if the VM could boot here, KMR_CTL_FAILED if the data is wrong,
  * EX_TEMPFAIL for any other obstacle that lasts, or -errno.
  */
-static int ask_about_boot(const struct kmr_ctl_vm *vm, char **ret_obstacle)
+static kmr_err ask_about_boot(const struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = SETTLE_TIMEOUT_MS };
     KMR_CTL_VM_AUTO struct kmr_ctl_vm now = { .name = vm->name };
     int err = EX_TEMPFAIL;
 
     while (err == EX_TEMPFAIL && kmr_ctl_wait_next(&wait)) {
-        g_clear_pointer(ret_obstacle, g_free);
-        err = CATCH(ret_obstacle,
-                    kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name),
-                                        INSPECT_TIMEOUT_MS, NULL));
+        err = kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name),
+                                  INSPECT_TIMEOUT_MS, NULL);
         if (err == EX_TEMPFAIL && QUIETLY(kmr_ctl_vm_refresh(&now)) == 0) {
             kmr_ctl_vm_await_hashing(&now, &wait);
         }
@@ -303,26 +300,21 @@ static int ask_about_boot(const struct kmr_ctl_vm *vm, char **ret_obstacle)
 
 kmr_err kmr_ctl_vm_check_no_writer(const struct kmr_ctl_vm *vm)
 {
-    g_autofree char *obstacle = NULL;
-    int err;
-
     /* With replicated disks, a lost QEMU writes only to its own replica. */
     if (vm->replicated || vm->generation == 0) {
         return 0;
     }
-    err = ask_about_boot(vm, &obstacle);
+    int err = ask_about_boot(vm);
+
     if (err == 0 || err == KMR_CTL_FAILED) {
         return 0;
     }
-    return kmr_ctl_fail(-EBUSY, "%s; see: kemarictl status %s", obstacle,
-                        vm->name);
+    return kmr_ctl_fail(-EBUSY, "%s; see: kemarictl status %s",
+                        kmr_ctl_last_error(), vm->name);
 }
 
 kmr_err kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm)
 {
-    g_autofree char *obstacle = NULL, *advice = NULL;
-    int err;
-
     if (vm->primary[0] && !vm->runs_here) {
         return kmr_ctl_fail(-EREMOTE, "%s runs on %s; run this command on %s",
                             vm->name, vm->primary, vm->primary);
@@ -335,14 +327,16 @@ kmr_err kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm)
     if (!vm->pair->present) {
         return 0;
     }
-    err = ask_about_boot(vm, &obstacle);
+    int err = ask_about_boot(vm);
+
     if (err <= 0) {
-        return err ? kmr_ctl_fail(err, "%s", obstacle) : 0;
+        return err;
     }
-    advice = advise(vm);
+    const char *advice = advise(vm);
+
     return kmr_ctl_fail(err == KMR_CTL_FAILED ? -ESTALE : -EBUSY,
                         "%s could not boot on %s: %s; %s", vm->name, vm->node,
-                        obstacle, advice);
+                        kmr_ctl_last_error(), advice);
 }
 
 kmr_err kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm)
@@ -484,7 +478,7 @@ kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = RESOURCE_TIMEOUT_MS };
     uint64_t explained_ms = kmr_now_ms();
-    g_autofree char *unplanned = NULL;
+    const char *unplanned = NULL;
     const char *obstacle = "";
 
     if (!vm->primary[0]) {
@@ -504,12 +498,10 @@ kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
             continue;
         }
         if (vm->primary[0]) {
-            g_clear_pointer(&unplanned, g_free);
+            unplanned = NULL;
         } else if (kmr_now_ms() >= explained_ms + EXPLAIN_INTERVAL_MS) {
-            g_free(unplanned);
             unplanned =
-                g_strdup(kmr_ctl_schedule_explain_no_boot(&vm->cluster,
-                                                          vm->resource.id));
+                kmr_ctl_schedule_explain_no_boot(&vm->cluster, vm->resource.id);
             explained_ms = kmr_now_ms();
         }
         obstacle = boot_obstacle(vm, unplanned);
@@ -584,14 +576,10 @@ kmr_err kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request)
     struct kmr_ctl_wait wait = { .timeout_ms = HANDOVER_TIMEOUT_MS,
                                  .interval_ms = 50 };
     g_autofree char *before = g_strdup(vm->instance);
-    int err = 0;
 
-    err = kmr_ctl_client_call(KMR_ARGV(request, vm->name), HANDOVER_TIMEOUT_MS,
-                              NULL);
-    if (err) {
-        return kmr_ctl_error_prefix(err, "the %s of %s failed: ", request,
-                                    vm->name);
-    }
+    TRY(kmr_ctl_error_prefix(kmr_ctl_client_call(KMR_ARGV(request, vm->name),
+                                                 HANDOVER_TIMEOUT_MS, NULL),
+                             "the %s of %s failed: ", request, vm->name));
     while (kmr_ctl_wait_next(&wait)) {
         TRY(kmr_ctl_vm_refresh(vm));
         /* The status names the new primary before its QEMU has taken over. */

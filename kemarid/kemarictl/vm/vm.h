@@ -3,7 +3,9 @@
 #define KMR_KEMARICTL_VM_VM_H
 
 /*
- * The view that a command has of one VM. From a snapshot of the cluster, it joins kemarid's status with the resource, the definition, the site's record and any unfinished operation.
+ * The view that a command has of one VM. From a snapshot of the cluster,
+ * it joins kemarid's status with the resource, the definition, the site's
+ * record and any unfinished operation.
  */
 
 #include <stdbool.h>
@@ -35,8 +37,7 @@ struct kmr_ctl_replica {
 
 struct kmr_ctl_vm {
     const char *name;
-    struct kmr_ctl_cluster
-        cluster; /* Load its status only by the functions below. */
+    struct kmr_ctl_cluster cluster; /* Only this module loads its status. */
 
     /* kmr_ctl_vm_refresh() sets these from kemarid's status. */
     struct kmr_info_status *status; /* the snapshot's, or NULL before a reply */

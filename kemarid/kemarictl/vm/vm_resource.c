@@ -8,7 +8,6 @@
 #include <glib.h>
 
 #include "core/text.h"
-#include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/settings.h"
@@ -71,15 +70,13 @@ struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive)
 /* As in the agent, the name in `config` overrides the resource's ID. */
 char *kmr_ctl_vm_resource_vm(const struct kmr_ctl_vm_resource *resource)
 {
-    struct kmr_domxml *dom = NULL;
-    bool has_file = resource->config[0] &&
-                    kmr_ctl_definition_file_responds(resource->config) &&
-                    QUIETLY(kmr_ctl_definition_file_read(resource->config, NULL,
-                                                         &dom)) == 0;
-    char *vm = g_strdup(has_file ? kmr_domxml_name(dom) : resource->vm);
+    char *vm = NULL;
 
-    kmr_domxml_free(dom);
-    return vm;
+    if (resource->config[0] &&
+        kmr_ctl_definition_file_responds(resource->config)) {
+        QUIETLY(kmr_ctl_definition_file_read(resource->config, NULL, &vm));
+    }
+    return vm ? vm : g_strdup(resource->vm);
 }
 
 xmlNode *kmr_ctl_vm_resource_primitive(const xmlNode *config, const char *vm)
@@ -207,9 +204,9 @@ static void add_operations(xmlNode *primitive, const char *id, const char *vm,
     for (size_t i = 0; i < G_N_ELEMENTS(operations); i++) {
         const char *name = operations[i].name;
         unsigned interval_s = operations[i].interval_s;
-        g_autofree char *timeout =
-            g_strdup_printf("%us", MAX(operations[i].timeout_s,
-                                       default_timeout_s(primitive)));
+        const char *timeout =
+            kmr_ctl_text("%us", MAX(operations[i].timeout_s,
+                                    default_timeout_s(primitive)));
         xmlNode *op = kmr_xml_findf(list,
                                     "op[@name='%s'][(@role='Promoted' or "
                                     "@role='Master')=%d]",
@@ -238,8 +235,7 @@ static void add_operations(xmlNode *primitive, const char *id, const char *vm,
 /* Puts the primitive `id` into a promotable clone, and returns the clone. */
 static xmlNode *add_clone(xmlNode *primitive, const char *id, const char *vm)
 {
-    g_auto(GStrv) options =
-        g_strsplit("promotable=true " KMR_CTL_META, " ", -1);
+    char **options = kmr_ctl_split("promotable=true " KMR_CTL_META, " ");
     xmlNode *clone =
         kmr_ctl_cib_put(primitive->parent, "<clone id='%s-clone'/>", id);
 
@@ -250,7 +246,7 @@ static xmlNode *add_clone(xmlNode *primitive, const char *id, const char *vm)
     kmr_ctl_cib_set_meta(primitive, "allow-migrate", NULL);
     kmr_ctl_cib_set_meta(primitive, "kemari-migration", NULL);
     for (char **option = options; *option; option++) {
-        g_auto(GStrv) pair = g_strsplit(*option, "=", 2);
+        char **pair = kmr_ctl_split(*option, "=");
 
         kmr_ctl_cib_set_meta(clone, pair[0], pair[1]);
     }
@@ -261,18 +257,16 @@ static xmlNode *add_clone(xmlNode *primitive, const char *id, const char *vm)
 static void add_options(xmlNode *primitive, xmlNode *resource, const char *list,
                         GString *changes)
 {
-    g_auto(GStrv) options = g_strsplit(list, " ", -1);
-
-    for (char **option = options; *option; option++) {
-        g_auto(GStrv) pair = g_strsplit(*option, "=", 2);
+    for (char **option = kmr_ctl_split(list, " "); *option; option++) {
+        char **pair = kmr_ctl_split(*option, "=");
         /* The defaults are not meant for VMs, but any failure-timeout does. */
         const xmlNode *defaults =
             strcmp(pair[0], "failure-timeout") == 0
                 ? kmr_xml_find(primitive, "/*/configuration/rsc_defaults")
                 : NULL;
-        g_autofree char *path =
-            g_strdup_printf("meta_attributes/nvpair[@name='%s'][@value!='']",
-                            pair[0]);
+        const char *path =
+            kmr_ctl_text("meta_attributes/nvpair[@name='%s'][@value!='']",
+                         pair[0]);
 
         if (!kmr_xml_find(resource, path) && !kmr_xml_find(defaults, path)) {
             kmr_ctl_cib_set_meta(resource, pair[0], pair[1]);
@@ -386,7 +380,7 @@ static void set_role(xmlNode *primitive, const char *role)
     xmlNode *clone = kmr_xml_find(primitive, "parent::clone | parent::master");
 
     kmr_ctl_cib_set_meta(primitive, "target-role", NULL);
-    kmr_ctl_cib_set_meta(clone ?: primitive, "target-role", role);
+    kmr_ctl_cib_set_meta(clone ? clone : primitive, "target-role", role);
 }
 
 kmr_err kmr_ctl_vm_resource_enable(xmlNode *config, const char *vm, bool enable)
