@@ -301,16 +301,17 @@ static kmr_err claim(struct kmr_ctl_vm *vm, const struct promotion *promotion)
 static kmr_err prepare_disks(struct kmr_ctl_vm *vm,
                              struct kmr_ctl_restore *copy)
 {
+    if (copy->name) {
+        TRY(kmr_ctl_restore_stage(vm, copy));
+        TRY(give_up_disks(vm));
+    }
     /* A restore's undo point is now older than the other site's writes. */
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_undo_point_forget,
                                vm->name));
-    if (!copy->name) {
-        return KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_genid_renew,
-                                      vm->name);
+    if (copy->name) {
+        return kmr_ctl_restore_replace(vm, copy);
     }
-    TRY(kmr_ctl_restore_stage(vm, copy));
-    TRY(give_up_disks(vm));
-    return kmr_ctl_restore_replace(vm, copy);
+    return KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_genid_renew, vm->name);
 }
 
 static kmr_err take_over(struct kmr_ctl_vm *vm, struct promotion *promotion)
