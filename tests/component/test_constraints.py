@@ -53,8 +53,8 @@ def cluster(kemarid_stub, workdir, monkeypatch, fake_command):
 
 
 @pytest.mark.parametrize("command", [
-    "handover db", "handover db --dry-run", "takeover db",
-    "takeover db --dry-run", "drill db --dry-run", "drain node1 --dry-run"])
+    "handover db", "handover db --dry-run", "drill db --dry-run",
+    "drain node1 --dry-run"])
 def test_move_that_stops_another_guest_is_refused(cluster, kemarid_stub,
                                                   command):
     cib = cluster(after("db", "dns"), TOGETHER, after("db", "app"),
@@ -67,6 +67,17 @@ def test_move_that_stops_another_guest_is_refused(cluster, kemarid_stub,
     assert cib.path.read_text() == before
     for request in "handover", "takeover", "move":
         assert f"\n[{request}]" not in kemarid_stub.output()
+
+
+def test_takeover_does_not_wait_for_pacemaker(cluster, kemarid_stub,
+                                              fake_command, workdir):
+    cluster(TOGETHER, db=(1, 2), app=(1, 3))
+    assert "app would be stopped" in kemarictl("takeover", "db", "--dry-run")
+    for tool in "cibadmin", "crm_mon", "crm_simulate":
+        fake_command(tool, f"touch {workdir}/asked")
+    kemarictl("takeover", "db", status=1)  # The stub only echoes the request.
+    assert "\n[takeover][db]" in kemarid_stub.output()
+    assert not (workdir / "asked").exists()
 
 
 @cases("constraint, app", together=(TOGETHER, (1, 2)), apart=(APART, (2, 3)),

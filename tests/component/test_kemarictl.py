@@ -269,7 +269,7 @@ def test_event_list():
        fence_status=("fence --status node2", 1, "[fence][--status][node2]"),
        option_first=("resource --config /x stop vm0", 8,
                      "[resource][stop][vm0][config=/x]"),
-       handover=("handover vm0", 1, "[handover][vm0]"),
+       handover=("handover vm1", 1, "[handover][vm1]"),
        alias=("failover vm0", 1, "[takeover][vm0]"))
 def test_arguments_reach_kemarid(command, status, received):
     assert received in kemarictl(*shlex.split(command), status=status)

@@ -6,7 +6,9 @@
 #include <signal.h>
 #include <stdio.h>
 
+#include "kemarictl/guard/judge.h"
 #include "kemarictl/run/operation.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/timestamp.h"
@@ -20,9 +22,15 @@
 /* A real request gets the same answer from kemarid. */
 static kmr_err ask_kemarid(const struct kmr_ctl_operation *op)
 {
-    return kmr_ctl_client_call(KMR_ARGV("check-move", op->vm.name,
-                                        op->args->command->name),
-                               KMR_CTL_CLIENT_WAIT_MS, NULL);
+    const char *name = op->args->command->name, *vm = op->vm.name;
+    const char *request = g_str_equal(name, "drill") ? "handover" : name;
+    int err = kmr_ctl_client_call(KMR_ARGV("check-move", vm, request),
+                                  KMR_CTL_CLIENT_WAIT_MS, NULL);
+
+    if (op->dry_run) {
+        return err;
+    }
+    return kmr_ctl_error_prefix(err, "the %s of %s failed: ", request, vm);
 }
 
 static kmr_err check_handover(struct kmr_ctl_operation *op)
@@ -31,15 +39,39 @@ static kmr_err check_handover(struct kmr_ctl_operation *op)
     return ask_kemarid(op);
 }
 
+/* Returns what the guard would have against a handover, or "". */
+static const char *find_objection(struct kmr_ctl_vm *vm)
+{
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
+
+    KMR_CTL_PLAN(&plan, KMR_CTL_MOVE, .vm = vm->name, .asked = true);
+    QUIETLY(kmr_ctl_cluster_load(&vm->cluster, KMR_CTL_CLUSTER_CIB));
+    char *objection = NULL;
+
+    CATCH(&objection, kmr_ctl_judge_plan(&vm->cluster, &plan, false, NULL));
+    return objection ? kmr_ctl_keep(objection, g_free) : "";
+}
+
+/* A takeover never waits for the guard. Only its dry run has the time to ask. */
 static kmr_err check_takeover(struct kmr_ctl_operation *op)
 {
-    const char *fault = op->vm.pair->network.reason;
+    const struct kmr_info_pair *pair = op->vm.pair;
+    const char *warning =
+        *pair->verify.mismatch ? pair->verify.mismatch : pair->network.reason;
 
+    TRY(ask_kemarid(op));
     KMR_CTL_PLAN(&op->plan, KMR_CTL_MOVE, .vm = op->vm.name, .urgent = true);
-    if (*fault) {
-        kmr_ctl_plan_note(&op->plan, "WARNING: %s", fault);
+    if (*warning) {
+        kmr_ctl_plan_note(&op->plan, "WARNING: %s", warning);
     }
-    return ask_kemarid(op);
+    const char *objection =
+        op->dry_run && !*pair->network.reason ? find_objection(&op->vm) : "";
+
+    if (*objection) {
+        kmr_ctl_plan_note(&op->plan, "WARNING: a handover is refused: %s",
+                          objection);
+    }
+    return 0;
 }
 
 static kmr_err move(struct kmr_ctl_operation *op)

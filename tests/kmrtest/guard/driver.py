@@ -122,7 +122,7 @@ class Driver(contextlib.ExitStack):
                 case "ask", request:
                     reply = self.ask(world, *request)
                 case "plan", effects:
-                    outcome.effects, reply = effects, None
+                    outcome.effects, reply = effects, None  # The last counts.
                 case "exit", status, preview:
                     assert status >= 0, f"kemarictl has crashed:\n{preview}"
                     outcome.status, outcome.preview = status, preview
