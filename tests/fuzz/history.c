@@ -13,6 +13,7 @@
 #include "kemarictl/monitor/availability.h"
 #include "kemarictl/monitor/incident.h"
 #include "kemarictl/monitor/notification.h"
+#include "kemarictl/util/scratch.h"
 #include "state/history_store.h"
 
 #define NOW_US UINT64_C(1800000100000000)
@@ -49,6 +50,7 @@ static void add_checksums(GString *text)
 
 static void derive(const GArray *events)
 {
+    KMR_CTL_SCRATCH_SCOPE;
     g_autoptr(GPtrArray) incidents = kmr_ctl_incident_group(events, NOW_US);
     g_autoptr(GPtrArray) periods = kmr_ctl_availability_periods(events);
     bool pending;

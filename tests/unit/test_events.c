@@ -68,10 +68,9 @@ static void expect_lines(const char *trace, bool outages, const char *expected)
 
     for (unsigned i = 0; i < incidents->len; i++) {
         const struct kmr_incident *incident = incidents->pdata[i];
-        g_autofree char *text = kmr_ctl_incident_text(incident);
-        char when[32];
+        const char *text = kmr_ctl_incident_text(incident);
+        const char *when = kmr_ctl_timestamp_format(incident->start_s);
 
-        kmr_ctl_timestamp_format(incident->start_s, when, sizeof(when));
         if ((incident->kind == KMR_INCIDENT_OUTAGE) == outages) {
             g_string_append_printf(got, "%s %s: %s\n", when,
                                    *incident->vm ? incident->vm

@@ -37,8 +37,7 @@ static json_t *describe(const char *store, const char *name)
         [KMR_CTL_BACKUP_UNDO] = "undo",
     };
     time_t began = kmr_ctl_backup_store_time(store, name);
-    g_autofree char *time =
-        began ? kmr_ctl_timestamp_rfc3339((double)began) : NULL;
+    const char *time = began ? kmr_ctl_timestamp_rfc3339((double)began) : NULL;
     g_autofree char *label = kmr_ctl_backup_store_label(store, name);
     g_autofree char *parent = kmr_ctl_backup_store_parent(store, name);
 
@@ -53,11 +52,8 @@ static void print_row(const char *store, const char *name)
     time_t began = kmr_ctl_backup_store_time(store, name);
     g_autofree char *label = kmr_ctl_backup_store_label(store, name);
     double mib = (double)bytes_of(store, name) / (1 << 20);
-    char age[32] = "unknown";
+    const char *age = began > 0 ? kmr_ctl_timestamp_age(began) : "unknown";
 
-    if (began > 0) {
-        kmr_ctl_timestamp_age(began, age, sizeof(age));
-    }
     printf(ROW, name, age, kmr_ctl_text("%.1f MiB", mib),
            label && *label ? "  " : "", label ? label : "");
 }

@@ -12,6 +12,7 @@
 #include "kemarictl/backup/undo_point.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/guard/judge.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/task.h"
@@ -79,7 +80,7 @@ static const char **list_doubts(const struct kmr_ctl_vm *vm,
     const char **doubts = NULL;
 
     if (last.began > kmr_ctl_backup_store_time(restore->store, restore->name)) {
-        g_autofree char *when = kmr_ctl_timestamp_rfc3339((double)last.began);
+        const char *when = kmr_ctl_timestamp_rfc3339((double)last.began);
 
         KMR_CTL_APPEND(doubts,
                        kmr_ctl_text("  a newer backup was made at %s%s", when,

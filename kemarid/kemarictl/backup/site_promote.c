@@ -173,13 +173,12 @@ static void plan_loss(struct kmr_ctl_operation *op)
 
     if (copy->name) {
         time_t began = kmr_ctl_backup_store_time(copy->store, copy->name);
-        char when[32], age[32];
+        char when[32];
         struct tm tm;
 
         strftime(when, sizeof(when), "%F %T %z", localtime_r(&began, &tm));
-        kmr_ctl_timestamp_age(began, age, sizeof(age));
         kmr_ctl_plan_note(plan, "The copy has all writes up to %s (%s).", when,
-                          age);
+                          kmr_ctl_timestamp_age(began));
     }
     KMR_CTL_PLAN(plan, KMR_CTL_GIVE_UP, .vm = vm,
                  .text = describe_loss(&op->vm.site, copy->name));

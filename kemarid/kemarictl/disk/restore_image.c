@@ -80,7 +80,6 @@ static struct kmr_ctl_chain raw_view(const struct kmr_ctl_restore_image *image)
 static kmr_err open_present(struct kmr_ctl_restore_image *image,
                             const struct kmr_ctl_disk *disk, bool replicated)
 {
-    char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image present;
     int err = kmr_ctl_chain_open_top(disk, &image->result);
 
@@ -97,7 +96,8 @@ static kmr_err open_present(struct kmr_ctl_restore_image *image,
     g_free(image->path);
     image->path = g_file_read_link(KMR_CTL_FD_PATH(image->result->fd), NULL);
     /* A disk that has grown keeps its size, which the other replicas have. */
-    if (kmr_image_inspect(image->path, disk->format, 0, &present, why) == 0) {
+    if (QUIETLY(kmr_ctl_chain_inspect(image->path, disk->format, 0,
+                                      &present)) == 0) {
         image->usable = present.virtual_bytes >= image->bytes &&
                         (!present.has_backing || disk->backing);
         image->bytes = MAX(image->bytes, present.virtual_bytes);
@@ -108,7 +108,6 @@ static kmr_err open_present(struct kmr_ctl_restore_image *image,
 static kmr_err check_device(const struct kmr_ctl_restore_image *image)
 {
     const struct kmr_ctl_chain device = raw_view(image);
-    char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image room = { 0 };
 
     /* The running QEMU has locked a local device against the tools. */
@@ -116,11 +115,7 @@ static kmr_err check_device(const struct kmr_ctl_restore_image *image)
         TRY(kmr_ctl_disk_copy_size(KMR_CTL_COPY_END(&device),
                                    &room.virtual_bytes));
     } else {
-        int err = kmr_image_inspect(image->path, "raw", 0, &room, why);
-
-        if (err) {
-            return kmr_ctl_fail(err, "%s", why);
-        }
+        TRY(kmr_ctl_chain_inspect(image->path, "raw", 0, &room));
     }
     if (room.virtual_bytes < image->bytes) {
         return kmr_ctl_fail(-ENOSPC,

@@ -94,12 +94,6 @@ static gboolean add_json(void *name, void *data, void *list)
     return false;
 }
 
-static gboolean widen(void *name, void *, void *width)
-{
-    *(int *)width = MAX(*(int *)width, (int)strlen(name));
-    return false;
-}
-
 static gboolean print_row(void *name, void *data, void *width)
 {
     const struct sums *sums = data;
@@ -112,7 +106,7 @@ static gboolean print_row(void *name, void *data, void *width)
         printf("%8.4f%%", (double)(int)(availability(sums) * 1e6) / 1e4);
     }
     for (int state = KMR_PERIOD_DOWN; state > KMR_PERIOD_PROTECTED; state--) {
-        g_autofree char *text = kmr_ctl_incident_duration(seconds(sums, state));
+        const char *text = kmr_ctl_incident_duration(seconds(sums, state));
 
         printf("  %*s", state == KMR_PERIOD_UNPROTECTED ? 11 : 9,
                sums->us[state] ? text : "-");
@@ -125,12 +119,11 @@ void kmr_ctl_availability_report(const GArray *events, uint64_t since_us,
                                  uint64_t until_us, enum kmr_ctl_format format)
 {
     g_autoptr(GTree) vms = g_tree_new_full(compare_names, NULL, g_free, g_free);
-    g_autofree char *since = kmr_ctl_timestamp_rfc3339((double)since_us / 1e6);
-    g_autofree char *until = kmr_ctl_timestamp_rfc3339((double)until_us / 1e6);
+    const char *since = kmr_ctl_timestamp_rfc3339((double)since_us / 1e6);
+    const char *until = kmr_ctl_timestamp_rfc3339((double)until_us / 1e6);
     json_auto_t *root =
         json_pack("{s:s, s:s, s:[]}", "since", since, "until", until, "vms");
     int width = (int)strlen("VM");
-    char when[32];
 
     add_periods(vms, events, since_us, until_us);
     add_incidents(vms, events, since_us, until_us);
@@ -139,9 +132,12 @@ void kmr_ctl_availability_report(const GArray *events, uint64_t since_us,
         kmr_ctl_output_print(root, format);
         return;
     }
-    kmr_ctl_timestamp_format((double)since_us / 1e6, when, sizeof(when));
-    g_tree_foreach(vms, widen, &width);
-    printf("Since %s, or the VM's first event:\n", when);
+    for (GTreeNode *vm = g_tree_node_first(vms); vm;
+         vm = g_tree_node_next(vm)) {
+        width = MAX(width, (int)strlen(g_tree_node_key(vm)));
+    }
+    printf("Since %s, or the VM's first event:\n",
+           kmr_ctl_timestamp_format((double)since_us / 1e6));
     printf("%-*s  AVAILABLE       DOWN       HELD  UNPROTECTED  TAKEOVERS  "
            "OUTAGES\n",
            width, "VM");

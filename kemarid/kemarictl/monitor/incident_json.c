@@ -10,29 +10,29 @@
 
 #include "core/guest_end.h"
 #include "core/text.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/timestamp.h"
 
-char *kmr_ctl_incident_duration(double seconds)
+const char *kmr_ctl_incident_duration(double seconds)
 {
     if (seconds < 0.095) {
-        return g_strdup_printf("%.0f ms", seconds * 1000);
+        return kmr_ctl_text("%.0f ms", seconds * 1000);
     }
     /* A time that rounds to less than 10 s gets one decimal. */
     if (seconds < 120) {
-        return g_strdup_printf("%.*f s", seconds < 9.95 ? 1 : 0, seconds);
+        return kmr_ctl_text("%.*f s", seconds < 9.95 ? 1 : 0, seconds);
     }
     if (seconds < 2 * 3600) {
-        return g_strdup_printf("%.0f min", seconds / 60);
+        return kmr_ctl_text("%.0f min", seconds / 60);
     }
-    return seconds < 48 * 3600 ? g_strdup_printf("%.1f h", seconds / 3600)
-                               : g_strdup_printf("%.1f days", seconds / 86400);
+    return seconds < 48 * 3600 ? kmr_ctl_text("%.1f h", seconds / 3600)
+                               : kmr_ctl_text("%.1f days", seconds / 86400);
 }
 
 static void append_duration(GString *text, const char *what, double seconds)
 {
-    g_autofree char *duration = kmr_ctl_incident_duration(seconds);
-
-    g_string_append_printf(text, "%s%s", what, duration);
+    g_string_append_printf(text, "%s%s", what,
+                           kmr_ctl_incident_duration(seconds));
 }
 
 /* Appends `what` and a node, with the time since the incident began. */
@@ -245,22 +245,19 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
     }
 }
 
-char *kmr_ctl_incident_text(const struct kmr_incident *incident)
+const char *kmr_ctl_incident_text(const struct kmr_incident *incident)
 {
     GString *text = g_string_new(NULL);
 
     append_incident(text, incident);
-    return g_string_free(text, false);
+    return kmr_ctl_keep(g_string_free(text, false), g_free);
 }
 
 void kmr_ctl_incident_print(const struct kmr_incident *incident)
 {
-    g_autofree char *text = kmr_ctl_incident_text(incident);
-    char when[32];
-
-    kmr_ctl_timestamp_format(incident->start_s, when, sizeof(when));
-    printf("%s %s: %s\n", when, *incident->vm ? incident->vm : incident->node,
-           text);
+    printf("%s %s: %s\n", kmr_ctl_timestamp_format(incident->start_s),
+           *incident->vm ? incident->vm : incident->node,
+           kmr_ctl_incident_text(incident));
 }
 
 static const char *severity_of(const struct kmr_incident *incident)
@@ -307,13 +304,13 @@ json_t *kmr_ctl_incident_json(const struct kmr_incident *incident)
         [KMR_INCIDENT_QUORUM] = "quorum",
         [KMR_INCIDENT_COMMAND] = "command",
     };
-    g_autofree char *when = kmr_ctl_timestamp_rfc3339(incident->start_s);
-    g_autofree char *text = kmr_ctl_incident_text(incident);
+    const char *when = kmr_ctl_timestamp_rfc3339(incident->start_s);
+    const char *text = kmr_ctl_incident_text(incident);
     /* One event can begin several incidents, as when a host fails. */
-    g_autofree char *id =
-        g_strdup_printf("%016" PRIx64,
-                        kmr_fnv1a(incident->first->id + incident->kind,
-                                  incident->vm, strlen(incident->vm)));
+    const char *id =
+        kmr_ctl_text("%016" PRIx64,
+                     kmr_fnv1a(incident->first->id + incident->kind,
+                               incident->vm, strlen(incident->vm)));
 
     return json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "id", id, "time",
                      when, "vm", incident->vm, "node",

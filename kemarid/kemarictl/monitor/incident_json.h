@@ -59,11 +59,11 @@ static inline double kmr_ctl_incident_seconds(
     return (double)event->time_us / 1e6;
 }
 
-/* Returns a duration in words, such as "0.2 s" or "3 min", to g_free(). */
-char *kmr_ctl_incident_duration(double seconds);
+/* Returns a duration in words, such as "0.2 s" or "3 min", as a scratch value. */
+const char *kmr_ctl_incident_duration(double seconds);
 
-/* Returns the incident in words, without its subject, to g_free(). */
-char *kmr_ctl_incident_text(const struct kmr_incident *incident);
+/* Returns the incident in words, without its subject, as a scratch value. */
+const char *kmr_ctl_incident_text(const struct kmr_incident *incident);
 
 /* Prints one line, with the local time and the subject. */
 void kmr_ctl_incident_print(const struct kmr_incident *incident);

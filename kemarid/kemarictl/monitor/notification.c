@@ -10,6 +10,7 @@
 #include "kemarictl/monitor/availability.h"
 #include "kemarictl/monitor/incident.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/timestamp.h"
 
 /* A takeover that waits for fencing gets only its own message. */
@@ -29,12 +30,11 @@ static json_t *new_message(const char *type, const char *severity,
                            uint64_t time_us, const char *vm, const char *node,
                            const char *text)
 {
-    g_autofree char *key = g_strdup_printf("%s %" PRIu64 " %s %s", type,
-                                           time_us, vm, *vm ? "" : node);
-    g_autofree char *id =
-        g_strdup_printf("%016" PRIx64,
-                        kmr_fnv1a(KMR_FNV1A_INIT, key, strlen(key)));
-    g_autofree char *when = kmr_ctl_timestamp_rfc3339((double)time_us / 1e6);
+    const char *key = kmr_ctl_text("%s %" PRIu64 " %s %s", type, time_us, vm,
+                                   *vm ? "" : node);
+    const char *id = kmr_ctl_text("%016" PRIx64,
+                                  kmr_fnv1a(KMR_FNV1A_INIT, key, strlen(key)));
+    const char *when = kmr_ctl_timestamp_rfc3339((double)time_us / 1e6);
 
     return json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "id", id, "type",
                      type, "severity", severity, "time", when, "vm", vm, "node",
@@ -106,7 +106,7 @@ static void add_outage(struct outbox *box, const struct kmr_incident *outage,
 static void add_incident(struct outbox *box,
                          const struct kmr_incident *incident, double now_s)
 {
-    g_autofree char *text = kmr_ctl_incident_text(incident);
+    const char *text = kmr_ctl_incident_text(incident);
     enum kmr_incident_kind kind = incident->kind;
     const char *vm = incident->vm;
 
@@ -134,11 +134,11 @@ static void add_incident(struct outbox *box,
             incident->running, text);
     }
     if (incident->protected) {
-        g_autofree char *restored =
-            g_strdup_printf("runs on %s, and is protected again by %s",
-                            incident->protected->node,
-                            incident->standby ? incident->standby
-                                              : "another node");
+        const char *restored =
+            kmr_ctl_text("runs on %s, and is protected again by %s",
+                         incident->protected->node,
+                         incident->standby ? incident->standby
+                                           : "another node");
 
         add(box, "protection-restored", "info", vm, incident->protected,
             restored);

@@ -26,6 +26,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 #include "kemarictl/util/reading.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/domain.h"
@@ -45,7 +46,7 @@
 /* Returns an overview without data. `problem` may be NULL. */
 static json_t *new_overview(const char *problem, const char *summary)
 {
-    g_autofree char *now = kmr_ctl_timestamp_rfc3339((double)time(NULL));
+    const char *now = kmr_ctl_timestamp_rfc3339((double)time(NULL));
 
     return json_pack("{s:s, s:I, s:s, s:s, s:s, s:s?, s:b,"
                      " s:{s:i, s:i, s:i}, s:[], s:[], s:[], s:[], s:[]}",
@@ -182,7 +183,6 @@ static json_t *describe(struct kmr_ctl_facts *facts, const json_t *health,
     json_object_set(overview, "operations", facts->operations);
     return overview;
 }
-
 
 /* The status comes last, so that a slow source does not make it old. */
 static json_t *collect(struct kmr_ctl_cluster *cluster, unsigned parts)

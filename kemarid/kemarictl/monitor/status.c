@@ -22,6 +22,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/terminal.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/util/wrap.h"
@@ -39,13 +40,9 @@
 /* Returns the time of the last state change, or "" if it is unknown. */
 static const char *since_of(const struct kmr_info_pair *pair)
 {
-    char text[32] = "";
-
-    if (*pair->since) {
-        kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(pair->since), text,
-                                 sizeof(text));
-    }
-    return kmr_ctl_text("%s", text);
+    return *pair->since
+               ? kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(pair->since))
+               : "";
 }
 
 /* kemarid records a stop at the kill, but hung storage keeps QEMU alive. */
@@ -65,9 +62,8 @@ static void print_sites(const xmlNode *config, const char *vm)
 
     json_array_foreach(records, i, record) {
         time_t copied = (time_t)kmr_ctl_json_int(record, "copied");
-        char age[32];
+        const char *age = kmr_ctl_timestamp_age(copied);
 
-        kmr_ctl_timestamp_age(copied, age, sizeof(age));
         if (!vm || kmr_ctl_json_is(record, "vm", vm)) {
             printf("%s: this site is %s; last copy between the sites: %s%s\n",
                    kmr_ctl_json_str(record, "vm"),

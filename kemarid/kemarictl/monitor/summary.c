@@ -8,6 +8,7 @@
 
 #include "kemarictl/doctor/root_cause.h"
 #include "kemarictl/monitor/hosts.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/last_backup.h"
 
@@ -17,9 +18,8 @@ const char *kmr_ctl_summary_backup_age(const struct kmr_ctl_cluster *cluster,
                                        const char *vm)
 {
     auto last = kmr_ctl_last_backup_available(cluster, vm);
-    char age[32];
+    const char *age = kmr_ctl_timestamp_age(last.began);
 
-    kmr_ctl_timestamp_age(last.began, age, sizeof(age));
     return last.began != 0
                ? kmr_ctl_text("%s%s", age, kmr_ctl_last_backup_place(&last))
                : NULL;

@@ -3,11 +3,12 @@
 #include "kemarictl/util/timestamp.h"
 
 #include <stdbool.h>
-#include <stdio.h>
 #include <string.h>
 #include <time.h>
 
 #include <glib.h>
+
+#include "kemarictl/util/scratch.h"
 
 double kmr_ctl_timestamp_parse(const char *text)
 {
@@ -20,36 +21,36 @@ double kmr_ctl_timestamp_parse(const char *text)
            g_date_time_get_microsecond(when) / 1e6;
 }
 
-char *kmr_ctl_timestamp_rfc3339(double seconds)
+const char *kmr_ctl_timestamp_rfc3339(double seconds)
 {
     g_autoptr(GDateTime) when = g_date_time_new_from_unix_utc((gint64)seconds);
 
-    return g_date_time_format_iso8601(when);
+    return kmr_ctl_keep(g_date_time_format_iso8601(when), g_free);
 }
 
-void kmr_ctl_timestamp_format(double seconds, char *ret_text, size_t size)
+const char *kmr_ctl_timestamp_format(double seconds)
 {
     time_t when = (time_t)seconds, now = time(NULL);
     struct tm tm, today;
-    bool is_today;
+    char text[32];
 
     localtime_r(&when, &tm);
     localtime_r(&now, &today);
-    is_today = tm.tm_year == today.tm_year && tm.tm_yday == today.tm_yday;
-    strftime(ret_text, size, is_today ? "%T" : "%F %T", &tm);
+    bool is_today = tm.tm_year == today.tm_year && tm.tm_yday == today.tm_yday;
+
+    strftime(text, sizeof(text), is_today ? "%T" : "%F %T", &tm);
+    return kmr_ctl_text("%s", text);
 }
 
-void kmr_ctl_timestamp_age(time_t when, char *ret_text, size_t size)
+const char *kmr_ctl_timestamp_age(time_t when)
 {
     int minutes = (int)(MAX(time(NULL) - when, 0) / 60), hours = minutes / 60;
 
     if (hours < 2) {
-        snprintf(ret_text, size, "%d min ago", minutes);
-    } else if (hours < 48) {
-        snprintf(ret_text, size, "%d hours ago", hours);
-    } else {
-        snprintf(ret_text, size, "%d days ago", hours / 24);
+        return kmr_ctl_text("%d min ago", minutes);
     }
+    return hours < 48 ? kmr_ctl_text("%d hours ago", hours)
+                      : kmr_ctl_text("%d days ago", hours / 24);
 }
 
 unsigned kmr_ctl_timestamp_duration_s(const char *text, unsigned max_s)

@@ -5,7 +5,6 @@
 #include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include <glib.h>
 
@@ -21,23 +20,22 @@ static bool has_begun;
 static char *headline; /* of the running command, or NULL */
 
 /* Returns the person behind sudo, su or Cockpit, or NULL. */
-static char *login_name(void)
+static const char *login_name(void)
 {
-    const char *sudo = getenv("SUDO_UID"), *polkit = getenv("PKEXEC_UID");
-    const struct passwd *user;
+    const char *text =
+        getenv("SUDO_UID") ? getenv("SUDO_UID") : getenv("PKEXEC_UID");
     char login[16];
     guint64 uid;
 
     kmr_file_line(login, sizeof(login), "/proc/self/loginuid");
-    if (!g_ascii_string_to_unsigned(sudo     ? sudo
-                                    : polkit ? polkit
-                                             : login,
-                                    10, 0, G_MAXUINT32 - 1, &uid, NULL)) {
+    if (!g_ascii_string_to_unsigned(text ? text : login, 10, 0, G_MAXUINT32 - 1,
+                                    &uid, NULL)) {
         return NULL;
     }
-    user = getpwuid((uid_t)uid);
-    return user ? g_strdup(user->pw_name)
-                : g_strdup_printf("user %u", (unsigned)uid);
+    const struct passwd *user = getpwuid((uid_t)uid);
+
+    return user ? kmr_ctl_text("%s", user->pw_name)
+                : kmr_ctl_text("user %u", (unsigned)uid);
 }
 
 /* A label that cannot be changed is no failed backup, and alerts nobody. */
@@ -52,14 +50,12 @@ static const char *subject_of(const struct kmr_ctl_args *args)
 
 static bool is_scheduled(void)
 {
-    g_autofree char *login = login_name();
-
-    return !login && getenv("INVOCATION_ID");
+    return !login_name() && getenv("INVOCATION_ID");
 }
 
 const char *kmr_ctl_command_log_author(void)
 {
-    g_autofree char *login = login_name();
+    const char *login = login_name();
     const char *account = is_scheduled() ? "systemd" : g_get_user_name();
 
     return kmr_ctl_text("%s ran on %s", login ? login : account,

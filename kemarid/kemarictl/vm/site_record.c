@@ -17,6 +17,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/format.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/cib.h"
@@ -30,7 +31,6 @@
 #define FORMAT "{s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:s}"
 #define FORMAT_VERSION 1
 #define PEER_TIMEOUT_MS 5000u
-
 
 static const char *const roles[] = {
     [KMR_CTL_SITE_SECONDARY] = "secondary",
@@ -51,28 +51,20 @@ bool kmr_ctl_site_record_is_primary(const struct kmr_ctl_site *site)
            site->role == KMR_CTL_SITE_STANDALONE;
 }
 
-/* Returns why parse() has failed, as a text to g_free(), or NULL for damage. */
-static char *format_refusal(const char *what, const char *text)
-{
-    json_auto_t *record = json_loads(text ? text : "", 0, NULL);
-    char *error = NULL;
-
-    kmr_format_check_json(what, record, FORMAT_VERSION, &error);
-    return error;
-}
-
-static bool parse(const char *text, struct kmr_ctl_site *ret_site)
+/* `what` names the record if its format is unknown. */
+static kmr_err parse(const char *what, const char *text,
+                     struct kmr_ctl_site *ret_site)
 {
     json_auto_t *record = json_loads(text ? text : "", 0, NULL);
     const char *vm, *ticket, *incoming, *outgoing, *role, *final;
     struct kmr_ctl_site site = { 0 };
 
-    if (kmr_format_check_json("", record, FORMAT_VERSION, NULL) != 0 ||
-        json_unpack(record, FORMAT, "vm", &vm, "ticket", &ticket, "incoming",
+    TRY(kmr_ctl_format_check_json(what, record, FORMAT_VERSION));
+    if (json_unpack(record, FORMAT, "vm", &vm, "ticket", &ticket, "incoming",
                     &incoming, "outgoing", &outgoing, "role", &role,
                     "generation", &site.generation, "disks", &site.disks,
                     "copied", &site.copied, "final", &final) != 0) {
-        return false;
+        return kmr_ctl_fail(-EBADMSG, "it is damaged");
     }
     g_strlcpy(site.vm, vm, sizeof(site.vm));
     g_strlcpy(site.ticket, ticket, sizeof(site.ticket));
@@ -82,10 +74,10 @@ static bool parse(const char *text, struct kmr_ctl_site *ret_site)
     for (; site.role < G_N_ELEMENTS(roles); site.role++) {
         if (strcmp(role, roles[site.role]) == 0) {
             *ret_site = site;
-            return true;
+            return 0;
         }
     }
-    return false;
+    return kmr_ctl_fail(-EBADMSG, "it is damaged");
 }
 
 static json_t *pack(const struct kmr_ctl_site *site,
@@ -99,7 +91,6 @@ static json_t *pack(const struct kmr_ctl_site *site,
 
 /* ---- Reading the CIB ---- */
 
-
 static xmlNode *find_pair(const xmlNode *config, const char *vm)
 {
     return kmr_xml_findf(config, KMR_CTL_CIB_RESOURCES "//" PAIR, vm);
@@ -108,7 +99,7 @@ static xmlNode *find_pair(const xmlNode *config, const char *vm)
 /* The template always has the pair, and so no other can have the pair's ID. */
 static bool parse_pair(const xmlNode *pair, struct kmr_ctl_site *site)
 {
-    if (!parse(kmr_ctl_cib_prop(pair, "value"), site) ||
+    if (QUIETLY(parse("", kmr_ctl_cib_prop(pair, "value"), site)) != 0 ||
         !kmr_text_is_name(site->vm)) {
         return false;
     }
@@ -122,12 +113,11 @@ static bool parse_pair(const xmlNode *pair, struct kmr_ctl_site *site)
 /* Explains why parse_pair() has failed. */
 static kmr_err refuse_pair(const xmlNode *pair, const char *vm)
 {
-    g_autofree char *refusal =
-        format_refusal(kmr_ctl_text("the site record of %s", vm),
-                       kmr_ctl_cib_prop(pair, "value"));
+    int err = parse(kmr_ctl_text("the site record of %s", vm),
+                    kmr_ctl_cib_prop(pair, "value"), &(struct kmr_ctl_site){});
 
-    if (refusal) {
-        return kmr_ctl_fail(-EPROTONOSUPPORT, "%s", refusal);
+    if (err == -EPROTONOSUPPORT) {
+        return err;
     }
     return kmr_ctl_fail(-EBADMSG,
                         "the nvpair " ATTRIBUTE
@@ -286,30 +276,26 @@ kmr_err kmr_ctl_site_record_save(struct kmr_ctl_cluster *cluster,
  */
 static char *read_published(const char *directory)
 {
-    char text[PIPE_BUF] = "", *error = NULL;
+    char text[PIPE_BUF] = "";
     struct pollfd reply = { .events = POLLIN };
     int ends[2];
     bool answered;
-    pid_t pid;
 
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return g_strdup(strerror(errno));
     }
-    if ((pid = fork()) == 0) {
-        const char *record;
+    pid_t pid = fork();
 
+    if (pid == 0) {
         /* A child that hangs must hold neither the VM's lock nor an output. */
         dup2(ends[1], STDIN_FILENO);
         closefrom(STDOUT_FILENO);
-        record =
-            CATCH(&error, kmr_ctl_root_dir_read(directory, KMR_CTL_SITE_FILE));
-        error = record ? format_refusal("it", record) : error;
-        g_strlcpy(text,
-                  error ? error
-                  : parse(record, &(struct kmr_ctl_site){ 0 })
-                      ? record
-                      : "it is damaged",
-                  sizeof(text));
+        const char *record =
+            kmr_ctl_root_dir_read(directory, KMR_CTL_SITE_FILE);
+        bool valid =
+            record && parse("it", record, &(struct kmr_ctl_site){}) == 0;
+
+        g_strlcpy(text, valid ? record : kmr_ctl_last_error(), sizeof(text));
         _exit(write(STDIN_FILENO, text, sizeof(text)) < 0);
     }
     close(ends[1]);
@@ -329,7 +315,7 @@ kmr_err kmr_ctl_site_record_peer(const struct kmr_ctl_site *site,
 {
     g_autofree char *text = read_published(site->outgoing);
 
-    if (!parse(text, ret_peer)) {
+    if (parse("", text, ret_peer) != 0) {
         return kmr_ctl_fail(
             -ENOLINK,
             "cannot read the other site's record of %s (%s); check that %s is "
@@ -343,20 +329,17 @@ kmr_err kmr_ctl_site_record_check_boot(const struct kmr_ctl_cluster *cluster,
                                        const char *vm)
 {
     struct kmr_ctl_site site = { 0 }, peer = { 0 };
-    g_autofree char *error = NULL;
-    int err =
-        CATCH(&error,
-              kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_CONFIG)
-                  ?: kmr_ctl_site_record_load(cluster->config, vm, &site));
+    int err = kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_CONFIG);
 
+    if (!err) {
+        err = kmr_ctl_site_record_load(cluster->config, vm, &site);
+    }
     /* In a cluster without booth, a boot must not depend on the CIB. */
     if (err == -ENOENT || (err && err != -EPROTONOSUPPORT &&
                            !g_file_test(BOOTH_CONFIG, G_FILE_TEST_EXISTS))) {
         return 0;
     }
-    if (err) {
-        return kmr_ctl_fail(err, "%s", error);
-    }
+    TRY(err);
     if (!kmr_ctl_site_record_is_primary(&site)) {
         return kmr_ctl_fail(-ESTALE,
                             "this site is %s; see: kemarictl site promote %s",
