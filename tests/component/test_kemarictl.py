@@ -281,6 +281,8 @@ def test_error_of_kemarid_is_shown(command):
 
 
 def test_drill_fails_if_handover_fails_silently():
+    Path("/run/stub-status.json").write_text(json.dumps({
+        "quorate": True, "pairs": [{"name": "mute", "state": "protected"}]}))
     assert "handover of mute failed" in kemarictl("drill", "mute", status=1)
 
 

@@ -41,9 +41,6 @@ static const char unreadable[] =
     "{\"quorate\":true,\"pairs\":[{\"name\":\"worn\",\"state\":\"protected\","
     "\"replicated_disks\":{\"disks\":[{\"unreadable\":512},"
     "{\"unreadable\":0}]}}]}";
-/* Commands for this VM fail without a message. */
-static const char mute[] =
-    "{\"pairs\":[{\"name\":\"mute\",\"state\":\"protected\"}]}";
 static const char health[] =
     "{\"nodes\":[{\"node\":\"node1\",\"health\":\"green\","
     "\"watched\":\"no kemari-mced\"}]}";
@@ -134,10 +131,9 @@ static void on_request(struct kmr_ipc_client *client, int argc,
     } else if (argc > 1 && strcmp(argv[1], "worn") == 0) {
         kmr_ipc_reply(client, 0, unreadable, "");
     } else if (argc > 0 && strcmp(argv[0], "status") == 0) {
-        bool is_mute = argc > 1 && strcmp(argv[1], "mute") == 0;
-
-        kmr_ipc_reply(client, 0, is_mute ? mute : status, "");
+        kmr_ipc_reply(client, 0, status, "");
     } else if (argc > 1 && strcmp(argv[1], "mute") == 0) {
+        /* Commands for this VM fail without a message. */
         kmr_ipc_reply(client, 1, "", "");
     } else if (argc > 0 && strcmp(argv[0], "health") == 0) {
         kmr_ipc_reply(client, 1, health, "libvirt is away");

@@ -86,7 +86,8 @@ class Model:
         arrivals = actions["start"] | actions["migrate_from"]
         if actions["stop"]:
             resource.roles.clear()
-            (self.harm.moved if arrivals else self.harm.ended).add(resource.name)
+            names = self.harm.moved if arrivals else self.harm.ended
+            names.add(resource.name)
         if actions["stop"] and actions["start"] and "Domain" in resource.agent:
             self.harm.ended.add(resource.name)
         resource.roles |= dict.fromkeys(arrivals, "started")
