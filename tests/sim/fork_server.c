@@ -3,8 +3,8 @@
  * With this in LD_PRELOAD, a program is loaded once, and then runs once for
  * each byte on its standard input. Loading is most of what crm_simulate costs.
  *
- * Each run reads the file $FORK_INPUT, and writes $FORK_OUTPUT. The reply is one
- * byte, which is 0 after a success.
+ * Each run reads the file $FORK_INPUT, and writes $FORK_OUTPUT. The reply is
+ * one byte, which is 0 after a success.
  */
 #include <stdio.h>
 #include <stdlib.h>

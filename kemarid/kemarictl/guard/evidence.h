@@ -52,7 +52,7 @@ struct kmr_ctl_evidence {
     const struct kmr_ctl_plan *plan;
     /* The caller sets this to ask no node, and to seek no better standby. */
     bool hasty;
-    /* It sets this to get the upsets that would happen without the plan, too. */
+    /* It sets this to get those upsets, too, that would happen anyway. */
     bool counts_all;
 
     struct kmr_ctl_boot **boots;
@@ -61,7 +61,7 @@ struct kmr_ctl_evidence {
     struct kmr_ctl_claim **claims; /* only if the plan defines a VM */
 };
 
-/* Fills in the members after `counts_all`. Only an `edit` of the plan can fail. */
+/* Fills in all that the caller does not set. Only an `edit` can fail. */
 kmr_err kmr_ctl_evidence_gather(struct kmr_ctl_evidence *evidence);
 
 /* Returns the status of `vm`, which is empty if kemarid does not know it. */

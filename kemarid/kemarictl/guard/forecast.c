@@ -224,7 +224,7 @@ static bool is_known(const struct kmr_ctl_evidence *evidence,
     return false;
 }
 
-/* `anyway` is the cluster without the plan. It is asked only if that matters. */
+/* `anyway` is the cluster without the plan. It is asked only on demand. */
 static bool is_caused(struct kmr_ctl_evidence *evidence, struct stage *anyway,
                       const struct kmr_ctl_fate *fate)
 {

@@ -29,8 +29,8 @@
  * STOP, KILL, RESET, RESTART  vm
  * MOVE       vm, [asked]
  * DRAIN      node
- * OVERWRITE, DELETE  vm, node, path, [outdated]: The VM must be stopped by then.
- *            Images that this very command has created need no effect.
+ * OVERWRITE, DELETE  vm, node, path, [outdated]: The VM must be stopped by
+ *            then. Images that this very command has created need no effect.
  * GIVE_UP    vm, [node, text]: With `node`, the preview says what the replica
  *            there really is.
  *

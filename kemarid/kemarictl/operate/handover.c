@@ -52,7 +52,7 @@ static const char *find_objection(struct kmr_ctl_vm *vm)
     return objection ? kmr_ctl_keep(objection, g_free) : "";
 }
 
-/* A takeover never waits for the guard. Only its dry run has the time to ask. */
+/* A takeover never waits for the guard. Only its dry run asks that. */
 static kmr_err check_takeover(struct kmr_ctl_operation *op)
 {
     const struct kmr_info_pair *pair = op->vm.pair;

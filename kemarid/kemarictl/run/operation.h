@@ -10,7 +10,7 @@
  * 2. takes the lock, and loads the view of the VM;
  * 3. refuses an unfinished operation that the command neither finishes nor
  *    tolerates, and then an unmet need;
- * 4. calls `check`, which fills in the plan (guard/plan.h), and changes nothing;
+ * 4. calls `check`, which only fills in the plan (guard/plan.h);
  * 5. locks all else that the plan touches, has the guard judge it, and prints
  *    the preview. A dry run ends here, and so does one that lacks a consent;
  * 6. records the operation if it `leaves` something, and calls `run`, or

@@ -160,7 +160,7 @@ static bool restarts(const xmlNode *answer, const char *id)
     return before && !list_nodes(answer, AFTER, id);
 }
 
-/* `answers` has one for each transition. A clone fares as its worst instance. */
+/* `answers` has one per transition. A clone fares as its worst instance. */
 static struct kmr_ctl_fate read_fate(xmlNode **answers, const xmlNode *instance)
 {
     const char *agent = kmr_ctl_xml_str(instance, "@resource_agent");

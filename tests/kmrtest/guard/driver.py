@@ -66,7 +66,8 @@ class Driver(contextlib.ExitStack):
             [program("tests/sim/commands")], stdin=subprocess.PIPE,
             stdout=subprocess.PIPE, text=True, bufsize=1))
         self.planner = self.enter_context(Tool(
-            "crm_simulate", "--xml-pipe", "--quiet", "--save-graph", str(SAVED)))
+            "crm_simulate", "--xml-pipe", "--quiet", "--save-graph",
+            str(SAVED)))
 
     def run(self, world: World, argv: list[str], text: str | None) -> Reply:
         command = tuple(argv[argv.index("--") + 1:])
