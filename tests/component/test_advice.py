@@ -223,7 +223,7 @@ def test_start_is_not_advised_if_the_guard_refuses(cluster):
     assert conditions()["vm-disabled"]["command"] == "kemarictl start vm0"
     cluster(stopped, meta=disabled, off=["node1"])
     found = conditions()["vm-disabled"]
-    assert "cannot boot" in found["action"] and not found["command"]
+    assert "node1: it is offline" in found["action"] and not found["command"]
 
 
 # ---- What a node cannot know

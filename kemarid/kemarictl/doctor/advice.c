@@ -205,7 +205,19 @@ static const struct kmr_ctl_cluster *lend_cluster(struct kmr_ctl_facts *facts)
     return facts->whole;
 }
 
-/* The guard's own advice is cut off, because it has not been judged. */
+/* Each line loses the guard's own advice, because that has not been judged. */
+static const char *causes_of(const char *refusal)
+{
+    g_auto(GStrv) lines = g_strsplit(refusal, "\n", -1);
+    const char **causes = NULL;
+
+    KMR_INFO_EACH(line, lines) {
+        line[strcspn(line, ";")] = '\0';
+        KMR_CTL_APPEND(causes, g_strchug(line));
+    }
+    return kmr_ctl_facts_join(causes, "; ");
+}
+
 static const char *ask_guard(struct kmr_ctl_facts *facts,
                              const struct kmr_ctl_proposal *proposal,
                              const struct kmr_ctl_plan *plan)
@@ -234,8 +246,7 @@ static const char *ask_guard(struct kmr_ctl_facts *facts,
             remark->option && !kmr_ctl_plan_find(plan, KMR_CTL_GIVE_UP, NULL);
 
         if (remark->err || loses) {
-            return kmr_ctl_text("%.*s", (int)strcspn(remark->text, ";\n"),
-                                remark->text);
+            return causes_of(remark->text);
         }
     }
     return NULL;
