@@ -93,12 +93,13 @@ kemarictl_SOURCES = \
 	%D%/define/checksum.c %D%/define/checksum.h \
 	%D%/define/convert.c %D%/define/convert.h \
 	%D%/define/create.c %D%/define/create.h \
-	%D%/define/define.c \
+	%D%/define/define.c %D%/define/define.h \
 	%D%/define/definition_conflict.c %D%/define/definition_conflict.h \
 	%D%/define/definition_pin.c %D%/define/definition_pin.h \
 	%D%/define/devices.c \
 	%D%/define/domain_input.c %D%/define/domain_input.h \
 	%D%/define/domrename.c \
+	%D%/define/edit.c \
 	%D%/define/edit_options.c %D%/define/edit_options.h \
 	%D%/define/file_copy.c %D%/define/file_copy.h \
 	%D%/define/file_copy_node.c %D%/define/file_copy_node.h \
@@ -110,6 +111,7 @@ kemarictl_SOURCES = \
 	%D%/define/provision.c %D%/define/provision.h \
 	%D%/define/provision_lvm.c %D%/define/provision_lvm.h \
 	%D%/define/provision_node.c %D%/define/provision_node.h \
+	%D%/define/redefinition.c %D%/define/redefinition.h \
 	%D%/define/references.c %D%/define/references.h \
 	%D%/define/storage_mode.c %D%/define/storage_mode.h \
 	%D%/define/storage_removal.c %D%/define/storage_removal.h \
@@ -189,16 +191,18 @@ kemarictl_SOURCES = \
 	%D%/estimate/packet_ring.c %D%/estimate/packet_ring.h \
 	%D%/estimate/prediction.c %D%/estimate/prediction.h \
 	%D%/estimate/ram_sample.c %D%/estimate/ram_sample.h \
+	%D%/operate/attach.c \
 	%D%/operate/cancel.c \
 	%D%/operate/cd.c \
 	%D%/operate/console.c \
 	%D%/operate/console_session.c %D%/operate/console_session.h \
+	%D%/operate/detach.c \
 	%D%/operate/device_change.c %D%/operate/device_change.h \
 	%D%/operate/drain.c \
 	%D%/operate/force_quorum.c \
 	%D%/operate/grow.c %D%/operate/grow.h \
 	%D%/operate/handover.c \
-	%D%/operate/hotplug.c \
+	%D%/operate/hotplug.c %D%/operate/hotplug.h \
 	%D%/operate/move_disk.c %D%/operate/move_disk.h \
 	%D%/operate/move_disk_node.c %D%/operate/move_disk_node.h \
 	%D%/operate/power.c \

@@ -6,14 +6,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "hypervisor/domxml_disks.h"
-#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/convert.h"
-#include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/provision.h"
 #include "kemarictl/define/provision_node.h"
-#include "kemarictl/disk/chain.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/size.h"
 #include "kemarictl/vm/local_domain.h"
@@ -100,55 +96,47 @@ kmr_err kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
 
 /* ---- This node's images ---- */
 
-static kmr_err refuse_missing(const struct kmr_ctl_operation *op,
-                              const struct kmr_ctl_definition *new,
-                              const char *path)
-{
-    return kmr_ctl_fail(
-        -ENOENT, "%s lacks %s; %s", op->vm.node, path,
-        new->origin && !g_str_has_prefix(path, "/dev/")
-            ? "to create it, add --size, such as --size=20G. If another node "
-              "has the data, add --origin=NODE"
-            : "create it first");
-}
-
 /*
- * Adds the images that --size creates to `sizes`, and gets the domain without
- * them, to g_free().
+ * Adds the images that --size creates to `sizes`, and takes their disks out of
+ * `domain`.
  */
 static kmr_err list_missing(const struct kmr_ctl_operation *op,
-                            const struct kmr_ctl_definition *new, json_t *sizes,
-                            char **ret_xml)
+                            struct kmr_ctl_domain *domain, json_t *sizes)
 {
     const char *size = kmr_ctl_command_value(op->args, "--size");
-    struct kmr_ctl_domain *rest = kmr_ctl_domain_copy(new->domain);
 
-    KMR_CTL_EACH_WRITABLE(disk, rest) {
+    KMR_CTL_EACH_WRITABLE(disk, domain) {
         if (!is_missing(disk)) {
             continue;
         }
-        if (!size || !new->origin || g_str_has_prefix(disk->path, "/dev/")) {
-            return refuse_missing(op, new, disk->path);
+        if (!disk->replicated || g_str_has_prefix(disk->path, "/dev/")) {
+            return kmr_ctl_fail(-ENOENT, "%s lacks %s; create it first",
+                                op->vm.node, disk->path);
+        }
+        if (!size) {
+            return kmr_ctl_fail(-ENOENT,
+                                "%s lacks %s; to create it, add --size, such "
+                                "as --size=20G. If another node has the data, "
+                                "add --origin=NODE",
+                                op->vm.node, disk->path);
         }
         kmr_ctl_provision_add_size(sizes, disk->target,
                                    kmr_ctl_size_parse(size), 0);
         kmr_xml_drop(disk->element);
     }
-    *ret_xml = kmr_xml_dump(rest->root->doc, "UTF-8");
     return 0;
 }
 
 kmr_err kmr_ctl_create_images(const struct kmr_ctl_operation *op,
                               const struct kmr_ctl_definition *new)
 {
+    if (!kmr_ctl_create_is_new(op) || !is_here(op, new)) {
+        return 0;
+    }
     json_auto_t *sizes = json_object();
-    g_autofree char *rest = NULL;
-    int err = kmr_ctl_create_is_new(op) && is_here(op, new)
-                  ? list_missing(op, new, sizes, &rest)
-                  : 0;
 
-    return err ? err
-               : kmr_ctl_provision_here(op->vm.node, new->xml, sizes, true);
+    TRY(list_missing(op, kmr_ctl_domain_copy(new->domain), sizes));
+    return kmr_ctl_provision_here(op->vm.node, new->xml, sizes, NULL);
 }
 
 /* ---- The plan ---- */
@@ -164,31 +152,22 @@ static struct kmr_ctl_provision provision_of(
     };
 }
 
-static kmr_err measure_here(const struct kmr_ctl_operation *op,
-                            const struct kmr_ctl_definition *new,
-                            struct kmr_ctl_provision *provision)
+static kmr_err measure(struct kmr_ctl_operation *op,
+                       const struct kmr_ctl_definition *new,
+                       struct kmr_ctl_provision *provision)
 {
-    g_autofree char *rest = NULL;
-    int err;
-
-    provision->sizes = json_object();
-    if ((err = list_missing(op, new, provision->sizes, &rest)) ||
-        (err = kmr_ctl_provision_here(op->vm.node, new->xml, provision->sizes,
-                                      false)) ||
-        !provision->replicated ||
-        (err = kmr_ctl_provision_measure(rest, provision->sizes))) {
-        return err;
+    if (!is_here(op, new)) {
+        return kmr_ctl_provision_ask_sizes(provision);
     }
-    return 0;
-}
+    struct kmr_ctl_domain *existing = kmr_ctl_domain_copy(new->domain);
+    json_t *sizes = kmr_ctl_keep_json(json_object());
 
-static bool has_run_before(const struct kmr_ctl_definition *new)
-{
-    struct kmr_domxml *dom = kmr_ctl_definition_conflict_parse(new);
-    bool found = kmr_ctl_records_is_history_of(new->vm, kmr_domxml_uuid(dom));
-
-    kmr_domxml_free(dom);
-    return found;
+    TRY(list_missing(op, existing, sizes));
+    TRY(kmr_ctl_provision_here(op->vm.node, new->xml, sizes, &op->plan));
+    provision->sizes = sizes;
+    return provision->replicated
+               ? kmr_ctl_provision_measure(kmr_ctl_domain_dump(existing), sizes)
+               : 0;
 }
 
 static kmr_err check_hosts(struct kmr_ctl_operation *op,
@@ -196,30 +175,28 @@ static kmr_err check_hosts(struct kmr_ctl_operation *op,
 {
     struct kmr_ctl_provision provision = provision_of(new, &op->vm);
     struct kmr_ctl_local_domain domain;
-    int err = kmr_ctl_local_domain_get(new->vm, &domain);
 
-    if (!err && (domain.persistent || domain.state != KMR_CTL_RUN_OFF)) {
+    TRY(kmr_ctl_local_domain_get(new->vm, &domain));
+    if (domain.persistent || domain.state != KMR_CTL_RUN_OFF) {
         return kmr_ctl_fail(-EEXIST,
                             "libvirt already has a domain %s; choose "
                             "another name, or run: kemarictl adopt %s",
                             new->vm, new->vm);
     }
-    if (!err) {
-        err = is_here(op, new) ? measure_here(op, new, &provision)
-                               : kmr_ctl_provision_ask_sizes(&provision);
-    }
+    TRY(measure(op, new, &provision));
     /*
-     * A VM that `undefine` has left its replicas is not new. Their histories
-     * must stay, because they decide which one boots.
+     * A VM that `undefine` has left its replicas is not new, under any name.
+     * Their histories must stay, because they decide which one boots.
      */
-    if (!err && (err = kmr_ctl_provision(&provision)) == -EINVAL &&
-        has_run_before(new)) {
-        op->record.kind = 0;
-        provision.keep_data = true;
-        err = kmr_ctl_provision(&provision);
+    if (kmr_ctl_records_is_history_of(new->vm, new->domain->uuid)) {
+        KMR_CTL_PLAN_AUTO struct kmr_ctl_plan unused = {};
+
+        provision.plan = &unused;
+        provision.keep_data = QUIETLY(kmr_ctl_provision(&provision)) != 0;
     }
-    json_decref(provision.sizes);
-    return err;
+    op->record.kind = provision.keep_data ? 0 : KMR_CTL_UNFINISHED_CREATE;
+    provision.plan = &op->plan;
+    return kmr_ctl_provision(&provision);
 }
 
 kmr_err kmr_ctl_create_check(struct kmr_ctl_operation *op,
@@ -236,19 +213,16 @@ kmr_err kmr_ctl_create_check(struct kmr_ctl_operation *op,
                             vm->has_site ? "a second site"
                                          : "a resource with a file");
     }
-    if (vm->has_resource) {
-        TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE));
+    TRY(kmr_ctl_vm_require(vm, vm->has_resource ? KMR_CTL_NEEDS_RESOURCE : 0));
+    op->occasion |= vm->has_resource ? KMR_CTL_OCCASION_START
+                                     : KMR_CTL_OCCASION_FIRST_START;
+    if (kmr_ctl_create_is_new(op)) {
+        TRY(check_hosts(op, new));
     }
-    TRY(kmr_ctl_precondition_require(vm->has_resource
-                                         ? KMR_CTL_OCCASION_START
-                                         : KMR_CTL_OCCASION_FIRST_START,
-                                     vm->name,
-                                     new->storage == KMR_CTL_STORAGE_SHARED));
-    if (!kmr_ctl_create_is_new(op)) {
-        return 0;
-    }
-    op->record.kind = KMR_CTL_UNFINISHED_CREATE;
-    return check_hosts(op, new);
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_BOOT, .vm = vm->name,
+                 .node = op->record.kind ? new->origin : NULL,
+                 .text = vm->primary[0] ? NULL : "The guest then boots.");
+    return 0;
 }
 
 /* ---- The start ---- */
@@ -256,58 +230,50 @@ kmr_err kmr_ctl_create_check(struct kmr_ctl_operation *op,
 static kmr_err provide(const struct kmr_ctl_vm *vm, bool keep_data)
 {
     struct kmr_ctl_provision provision = provision_of(vm->definition, vm);
-    int err =
-        provision.replicated ? kmr_ctl_provision_ask_sizes(&provision) : 0;
 
+    if (provision.replicated) {
+        TRY(kmr_ctl_provision_ask_sizes(&provision));
+    }
     provision.apply = true;
     provision.keep_data = keep_data;
-    err = err ? err : kmr_ctl_provision(&provision);
-    json_decref(provision.sizes);
-    return err;
+    return kmr_ctl_provision(&provision);
 }
 
 kmr_err kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm)
 {
-    int err;
-
     /* The guest may have booted by now, and its hosts are complete. */
     if (vm->resource.enabled) {
         return 0;
     }
-    err = provide(vm, false);
-    return err || g_strcmp0(vm->definition->origin, vm->node) != 0
-               ? err
-               : kmr_ctl_records_accept_images(vm, vm->definition->xml);
-}
-
-/* Once the definition is stored, the XML is no longer needed. */
-static kmr_err record_definition(struct kmr_ctl_operation *op)
-{
-    g_snprintf(op->record.finish, sizeof(op->record.finish),
-               "kemarictl start %s", op->vm.name);
-    return KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_record,
-                                  &op->record);
+    TRY(provide(vm, false));
+    if (g_strcmp0(vm->definition->origin, vm->node) != 0) {
+        return 0;
+    }
+    return kmr_ctl_records_accept_images(vm, vm->definition->xml);
 }
 
 kmr_err kmr_ctl_create_start(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
     op->unfinished = op->await_protection = true;
-    if ((err = kmr_ctl_vm_load(vm)) ||
-        (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION)) ||
-        (op->record.kind && ((err = record_definition(op)) ||
-                             (err = kmr_ctl_create_replicas(vm)))) ||
-        (!op->record.kind && !vm->has_resource && vm->generation == 0 &&
-         (err = provide(vm, true))) ||
-        (err = kmr_ctl_precondition_establish()) ||
-        (err = KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_create,
-                                      vm->name)) ||
-        (err = kmr_ctl_vm_clear_failures(vm)) ||
-        (err = kmr_ctl_operation_boot(op))) {
-        return err;
+    TRY(kmr_ctl_vm_load(vm));
+    TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION));
+    if (op->record.kind) {
+        /* Once the definition is stored, the XML is no longer needed. */
+        g_snprintf(op->record.finish, sizeof(op->record.finish),
+                   "kemarictl start %s", vm->name);
+        TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_unfinished_record,
+                                   &op->record));
+        TRY(kmr_ctl_create_replicas(vm));
+    } else if (!vm->has_resource && vm->generation == 0) {
+        TRY(provide(vm, true));
     }
+    TRY(kmr_ctl_precondition_establish());
+    TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_create,
+                               vm->name));
+    TRY(kmr_ctl_vm_clear_failures(vm));
+    TRY(kmr_ctl_operation_boot(op));
     printf("%s runs on %s\n", vm->name, vm->primary);
     return kmr_ctl_vm_load(vm);
 }

@@ -22,7 +22,7 @@ bool kmr_ctl_create_is_new(const struct kmr_ctl_operation *op);
 kmr_err kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
                                struct kmr_ctl_definition *new, bool installs);
 
-/* Checks that `new` can start on all hosts, and prints what they get. */
+/* Checks that `new` can start on all hosts, and plans the boot. */
 kmr_err kmr_ctl_create_check(struct kmr_ctl_operation *op,
                              const struct kmr_ctl_definition *new);
 

@@ -12,23 +12,18 @@
 
 #include "common/vm_id.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/define/definition_conflict.h"
-#include "kemarictl/run/operation.h"
-#include "kemarictl/util/new_name.h"
+#include "kemarictl/define/redefinition.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
-#include "kemarictl/vm/lock.h"
 #include "kemarictl/vm/records.h"
 #include "kemarictl/vm/virtual_domain.h"
-#include "kemarictl/util/scratch.h"
 
 #define BAN_ID "kemari-rename-%s"
 
 struct renaming {
-    char *id;             /* of the new name */
-    struct kmr_ctl_vm to; /* the view of that name */
-    struct kmr_ctl_lock *lock;
-    struct kmr_ctl_definition *definition; /* NULL once the old one is gone */
+    char *to;                             /* the ID of the new name */
+    struct kmr_ctl_definition definition; /* empty once the old one is gone */
     bool done; /* An interrupted command has left only its record. */
 };
 
@@ -39,71 +34,64 @@ struct names {
     const char *vm, *new_vm;
 };
 
-/* Returns the new ID of a part of the resource to g_free(), or NULL. */
-static char *new_id_of(const char *id, const struct names *names)
+/* Returns the new ID of a part of the resource. */
+static const char *new_id_of(const char *id, const struct names *names)
 {
-    g_autofree char *prefix = g_strconcat(names->id, "-", NULL);
-    g_autofree char *suffix = g_strconcat("-", names->vm, NULL);
-
-    if (strcmp(id, names->id) == 0 || g_str_has_prefix(id, prefix)) {
-        return g_strconcat(names->new_id, id + strlen(names->id), NULL);
+    if (g_str_equal(id, names->id) ||
+        g_str_has_prefix(id, kmr_ctl_text("%s-", names->id))) {
+        return kmr_ctl_text("%s%s", names->new_id, id + strlen(names->id));
     }
-    if (g_str_has_prefix(id, "kemari-") && g_str_has_suffix(id, suffix)) {
-        return g_strdup_printf("%.*s%s", (int)(strlen(id) - strlen(names->vm)),
-                               id, names->new_vm);
+    if (g_str_has_prefix(id, "kemari-") &&
+        g_str_has_suffix(id, kmr_ctl_text("-%s", names->vm))) {
+        return kmr_ctl_text("%.*s%s", (int)(strlen(id) - strlen(names->vm)), id,
+                            names->new_vm);
     }
-    return NULL;
+    return id;
 }
 
 /* A later VM of the old name needs these IDs for itself. */
-static void rename_ids(xmlNode *config, xmlNode *element,
-                       const struct names *names)
+static void rename_ids(xmlNode *config, xmlNode *top, const struct names *names)
 {
-    g_autofree char *id = kmr_xml_text(kmr_xml_find(element, "@id"));
-    g_autofree char *new_id = id ? new_id_of(id, names) : NULL;
+    KMR_XML_EACH(element, top, "descendant-or-self::*[@id]") {
+        const char *id = kmr_ctl_xml_str(element, "@id");
+        const char *new_id = new_id_of(id, names);
 
-    if (new_id && strcmp(id, new_id) != 0) {
-        kmr_xml_set(element, "id", new_id);
-        kmr_ctl_constraints_rename(config, id, new_id);
-    }
-    for (xmlNode *n = xmlFirstElementChild(element); n;
-         n = xmlNextElementSibling(n)) {
-        rename_ids(config, n, names);
+        if (!g_str_equal(id, new_id)) {
+            kmr_xml_set(element, "id", new_id);
+            kmr_ctl_constraints_rename(config, id, new_id);
+        }
     }
 }
 
-static void rename_resource(xmlNode *config, xmlNode *primitive,
-                            const struct names *names)
+static kmr_err rename_resource(xmlNode *config, const char *vm, const char *to)
 {
-    xmlNode *clone = kmr_xml_find(primitive, "parent::clone");
+    xmlNode *primitive = kmr_ctl_vm_resource_primitive(config, vm);
+
+    if (!primitive) {
+        return 0;
+    }
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
+    struct names names = { resource.id,
+                           kmr_ctl_vm_resource_choose_id(config, to, NULL), vm,
+                           to };
+    xmlNode *top = resource.clone[0] ? primitive->parent : primitive;
     xmlNode *allowance = kmr_xml_findf(config,
                                        "constraints/*[@id='%s-kemari-allow' or "
                                        "@id='%s-clone-kemari-allow']",
-                                       names->id, names->id);
-    g_autofree char *ban = g_strdup_printf(BAN_ID, names->new_vm);
-    g_autofree char *top = NULL;
+                                       resource.id, resource.id);
 
-    rename_ids(config, clone ? clone : primitive, names);
-    rename_ids(config, allowance, names);
-    kmr_ctl_vm_resource_set_vm(primitive, names->new_vm);
-    top = kmr_xml_text(kmr_xml_find(clone ? clone : primitive, "@id"));
-    /* No node has an empty name. */
-    kmr_ctl_constraints_pin(config, ban, top, "");
-}
-
-/* Gets the ID of the renamed primitive, to g_free(). */
-static kmr_err move_resource(xmlNode *config, const struct kmr_ctl_vm *vm,
-                             const char *to, char **ret_id)
-{
-    xmlNode *primitive = kmr_ctl_cib_primitive(config, vm->resource.id);
-
-    if (!primitive) {
-        return kmr_ctl_fail(-ENOENT, "the resource %s was deleted meanwhile",
-                            vm->resource.id);
+    /* The lock does not keep pcs from enabling the resource. */
+    if (resource.enabled) {
+        return kmr_ctl_fail(-EBUSY,
+                            "%s is not stopped; first run: kemarictl stop %s",
+                            vm, vm);
     }
-    *ret_id = g_strdup(kmr_ctl_vm_resource_choose_id(config, to, NULL));
-    rename_resource(config, primitive,
-                    &(struct names){ vm->resource.id, *ret_id, vm->name, to });
+    rename_ids(config, top, &names);
+    rename_ids(config, allowance, &names);
+    kmr_ctl_vm_resource_set_vm(primitive, to);
+    /* No node has an empty name. */
+    kmr_ctl_constraints_pin(config, kmr_ctl_text(BAN_ID, to),
+                            kmr_ctl_xml_str(top, "@id"), "");
     return 0;
 }
 
@@ -111,37 +99,47 @@ static kmr_err move_resource(xmlNode *config, const struct kmr_ctl_vm *vm,
 
 static kmr_err parse(struct kmr_ctl_operation *op)
 {
-    const char *name = op->args->operands[1];
     struct renaming *renaming = op->state;
 
-    TRY(kmr_ctl_new_name_check(name));
-    renaming->to.name = renaming->id = kmr_vm_id(name);
-    return strcmp(renaming->id, op->vm.name) != 0
-               ? 0
-               : kmr_ctl_fail(-EINVAL, "%s already has that name", op->vm.name);
+    renaming->to = kmr_ctl_keep(kmr_vm_id(op->args->operands[1]), g_free);
+    if (g_str_equal(renaming->to, op->vm.name)) {
+        return kmr_ctl_fail(-EINVAL, "%s already has that name", op->vm.name);
+    }
+    return 0;
 }
 
-/* The parser spells out the UUID and the UEFI file that follow from a name. */
-static kmr_err build_definition(struct kmr_ctl_operation *op)
+/* libvirt would derive another UUID and another UEFI file from the new name. */
+static char *rename_domain(const struct kmr_ctl_domain *old, const char *name)
 {
-    const struct kmr_ctl_definition *old = op->vm.definition;
-    struct renaming *renaming = op->state;
-    struct kmr_ctl_definition *new;
-    struct kmr_domxml *dom;
-    xmlNode *name;
+    xmlNode *root = kmr_ctl_domain_copy(old)->root;
+    xmlNode *element = kmr_xml_child(root, "name");
+    xmlNode *os = kmr_xml_find(root, "os[not(nvram[source or normalize-space()]"
+                                     " or loader/@stateless='yes')]");
 
-    TRY(kmr_ctl_definition_validate(old));
-    dom = kmr_ctl_definition_conflict_parse(old);
-    name = kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "name");
-    xmlNodeSetContent(name, NULL);
-    xmlNodeAddContent(name, BAD_CAST op->args->operands[1]);
-    new = renaming->definition = g_new0(struct kmr_ctl_definition, 1);
-    new->vm = g_strdup(renaming->id);
-    new->xml = kmr_xml_dump(name->doc, "UTF-8");
-    new->storage = old->storage;
-    new->origin = g_strdup(old->origin);
-    kmr_domxml_free(dom);
-    return kmr_ctl_definition_validate(new);
+    xmlNodeSetContent(element, NULL);
+    xmlNodeAddContent(element, BAD_CAST name);
+    xmlNodeSetContent(kmr_xml_ensure_child(root, "uuid"), BAD_CAST old->uuid);
+    if (old->nvram && os) {
+        xmlNodeAddContent(kmr_xml_ensure_child(os, "nvram"),
+                          BAD_CAST old->nvram);
+    }
+    return kmr_ctl_keep(kmr_xml_dump(root->doc, "UTF-8"), g_free);
+}
+
+static kmr_err plan_definition(struct kmr_ctl_operation *op)
+{
+    struct renaming *renaming = op->state;
+    struct kmr_ctl_vm *vm = &op->vm;
+
+    TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION));
+    TRY(kmr_ctl_definition_validate(vm->definition));
+    renaming->definition = (struct kmr_ctl_definition){
+        .vm = renaming->to,
+        .xml = rename_domain(vm->definition->domain, op->args->operands[1]),
+        .storage = vm->definition->storage,
+        .origin = vm->definition->origin,
+    };
+    return kmr_ctl_redefinition_plan(op, &renaming->definition, vm->name);
 }
 
 /* Each node has its own kemari.conf, which knows a VM only by its name. */
@@ -162,11 +160,9 @@ static kmr_err check_settings(const struct kmr_ctl_vm *vm, const char *to)
     return 0;
 }
 
-static kmr_err check_names(struct kmr_ctl_vm *vm, const struct kmr_ctl_vm *to)
+static kmr_err check_names(const struct kmr_ctl_vm *vm,
+                           const struct kmr_ctl_vm *to)
 {
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *other = NULL;
-
-    TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION));
     if (vm->has_site) {
         return kmr_ctl_fail(-EBUSY,
                             "%s has a second site; first see \"Removing "
@@ -174,109 +170,91 @@ static kmr_err check_names(struct kmr_ctl_vm *vm, const struct kmr_ctl_vm *to)
                             vm->name);
     }
     TRY(check_settings(vm, to->name));
-    /* The view does not show a damaged definition. */
-    if (to->has_resource || to->has_site || to->unfinished.kind ||
-        QUIETLY(kmr_ctl_definition_load(vm->cluster.config, to->name,
-                                        &other)) != -ENOENT) {
+    if (to->has_site || to->unfinished.kind) {
         return kmr_ctl_fail(-EEXIST, "the cluster already has a VM named %s",
                             to->name);
     }
-
     return kmr_ctl_records_check_unused(to);
-}
-
-static kmr_err load_target(struct kmr_ctl_operation *op)
-{
-    struct renaming *renaming = op->state;
-    int err = op->dry_run
-                  ? 0
-                  : kmr_ctl_lock_acquire(renaming->id, op->args->command->name,
-                                         NULL, &renaming->lock);
-
-    return err ? err : kmr_ctl_vm_load(&renaming->to);
 }
 
 static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct renaming *renaming = op->state;
-    struct kmr_ctl_vm *vm = &op->vm, *to = &renaming->to;
-    bool begun;
-    int err;
+    struct kmr_ctl_vm *vm = &op->vm;
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm to = { .name = renaming->to };
+    const char *line = op->record.finish;
 
-    if (op->resuming && strcmp(vm->unfinished.finish, op->record.finish) != 0) {
+    if (op->resuming && !g_str_equal(vm->unfinished.finish, line)) {
         return kmr_ctl_operation_refuse(op);
     }
-    TRY(load_target(op));
-    begun =
-        op->resuming && strcmp(to->unfinished.finish, op->record.finish) == 0;
-    renaming->done = op->resuming && !begun && !vm->definition;
-    if (!renaming->done && ((err = kmr_ctl_vm_require_stopped(vm)) ||
-                            (err = kmr_ctl_records_check_nodes(vm)) ||
-                            (!begun && (err = check_names(vm, to))) ||
-                            (vm->definition && (err = build_definition(op))))) {
-        return err;
+    TRY(kmr_ctl_vm_view(&to, &vm->cluster));
+    bool has_begun = op->resuming && g_str_equal(to.unfinished.finish, line);
+
+    kmr_ctl_plan_summarize(&op->plan,
+                           "%s gets the name %s. It keeps its UUID, its images "
+                           "with their paths, and its constraints.",
+                           vm->name, op->args->operands[1]);
+    renaming->done = op->resuming && !has_begun && !vm->definition;
+    if (renaming->done) {
+        return 0;
     }
-    printf("Plan: %s gets the name %s. It keeps its UUID, its images with "
-           "their paths, and its constraints.\n",
-           vm->name, op->args->operands[1]);
-    return 0;
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_NEED);
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_CONFIGURE, .vm = to.name);
+    if (!has_begun || vm->definition) {
+        TRY(plan_definition(op));
+    }
+    TRY(kmr_ctl_vm_require_stopped(vm));
+    return has_begun ? 0 : check_names(vm, &to);
 }
 
 /* ---- The change ---- */
 
 static kmr_err rename_in_cib(xmlNode *config,
-                             const struct kmr_ctl_operation *op,
-                             char **ret_resource)
+                             const struct kmr_ctl_operation *op)
 {
     const struct renaming *renaming = op->state;
     struct kmr_ctl_unfinished record = op->record;
-    const struct kmr_ctl_vm *vm = &op->vm;
 
-    g_strlcpy(record.vm, renaming->id, sizeof(record.vm));
+    g_strlcpy(record.vm, renaming->to, sizeof(record.vm));
     TRY(kmr_ctl_unfinished_record(config, &record));
-    if (renaming->definition) {
-        TRY(kmr_ctl_definition_set(config, renaming->definition));
+    if (renaming->definition.xml) {
+        TRY(kmr_ctl_definition_set(config, &renaming->definition));
     }
-    if (vm->has_resource) {
-        TRY(move_resource(config, vm, renaming->id, ret_resource));
-    } else {
-        *ret_resource = g_strdup(renaming->to.resource.id);
-    }
+    TRY(rename_resource(config, op->vm.name, renaming->to));
     /* The file of a former VirtualDomain resource has the old name. */
-    TRY(kmr_ctl_virtual_domain_forget(config, vm->name));
-    return kmr_ctl_definition_remove(config, vm->name);
+    TRY(kmr_ctl_virtual_domain_forget(config, op->vm.name));
+    return kmr_ctl_definition_remove(config, op->vm.name);
+}
+
+static kmr_err allow_boot(xmlNode *config, const char *vm)
+{
+    TRY(kmr_ctl_cib_remove(config, kmr_ctl_text(BAN_ID, vm)));
+    return kmr_ctl_unfinished_forget(config, vm);
 }
 
 static kmr_err run(struct kmr_ctl_operation *op)
 {
     const struct renaming *renaming = op->state;
-    const char *vm = op->vm.name, *to = renaming->id;
-    g_autofree char *resource = NULL;
+    struct kmr_ctl_vm *vm = &op->vm;
+    const char *to = renaming->to;
 
-    op->unfinished = true;
+    op->unfinished = op->resuming;
     if (!renaming->done) {
-        TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, rename_in_cib, op,
-                                   &resource));
-        TRY(kmr_ctl_records_rename(&op->vm, to, resource));
-        TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_cib_remove,
-                                   kmr_ctl_text(BAN_ID, to)));
-        TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_forget,
-                                   to));
+        xmlNode *config;
+
+        TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
+        TRY(rename_in_cib(config, op));
+        TRY(kmr_ctl_effect_prepare(KMR_CTL_CONFIGURE, to));
+        op->unfinished = true;
+        TRY(kmr_ctl_cluster_commit(&vm->cluster, config));
+        TRY(kmr_ctl_records_rename(
+            vm, to, kmr_ctl_vm_resource_of(&vm->cluster, to).id));
+        TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, allow_boot, to));
     }
     printf("%s is now %s.\nIts backups stay in DIRECTORY/%s. To continue them, "
            "rename that to DIRECTORY/%s.\n",
-           vm, op->args->operands[1], vm, to);
+           vm->name, op->args->operands[1], vm->name, to);
     return 0;
-}
-
-static void clear(void *state)
-{
-    struct renaming *renaming = state;
-
-    kmr_ctl_lock_release(renaming->lock);
-    kmr_ctl_vm_clear(&renaming->to);
-    kmr_ctl_definition_free(renaming->definition);
-    g_free(renaming->id);
 }
 
 KMR_CTL_COMMAND(domrename) = {
@@ -286,9 +264,9 @@ KMR_CTL_COMMAND(domrename) = {
     .summary = "Rename a stopped VM",
     .leaves = KMR_CTL_UNFINISHED_RENAME,
     .finishes = KMR_CTL_UNFINISHED_RENAME,
+    .declares = true,
     .state_size = sizeof(struct renaming),
     .parse = parse,
     .check = check,
     .run = run,
-    .clear = clear,
 };

@@ -76,7 +76,7 @@ static kmr_err transfer(struct copy_request *copy)
 }
 
 kmr_err kmr_ctl_file_copy(const char *path, const char *from, const char *to,
-                          bool apply)
+                          bool apply, const char **ret_line)
 {
     struct copy_request copy = { .path = path, .from = from, .to = to };
 
@@ -92,7 +92,7 @@ kmr_err kmr_ctl_file_copy(const char *path, const char *from, const char *to,
     g_autofree char *size =
         g_format_size_full((guint64)copy.bytes, G_FORMAT_SIZE_IEC_UNITS);
 
-    printf("  %s: %s a copy of %s from %s (%s)\n", to,
-           apply ? "has got" : "will get", path, from, size);
+    *ret_line = kmr_ctl_text("%s a copy of %s from %s (%s)",
+                             apply ? "has got" : "will get", path, from, size);
     return 0;
 }

@@ -11,10 +11,10 @@
 /*
  * Copies `path` between two nodes over a replication link, and prints the
  * progress. The copy gets its name only when it is verified, and never replaces
- * a file. Without `apply`, this only checks and prints the plan. It blocks,
- * works on any node, and follows error.h.
+ * a file. Without `apply`, this only checks. It gets a scratch line about the
+ * outcome. It blocks, works on any node, and follows error.h.
  */
 kmr_err kmr_ctl_file_copy(const char *path, const char *from, const char *to,
-                          bool apply);
+                          bool apply, const char **ret_line);
 
 #endif

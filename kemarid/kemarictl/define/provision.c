@@ -20,6 +20,21 @@
 #include "kemarictl/vm/domain.h"
 #include "storage/image.h"
 
+void kmr_ctl_provision_say(struct kmr_ctl_plan *plan, const char *node,
+                           const char *text)
+{
+    if (plan) {
+        kmr_ctl_plan_note(plan, "  %s: %s", node, text);
+    } else {
+        printf("  %s: %s\n", node, text);
+    }
+}
+
+static struct kmr_ctl_plan *plan_of(const struct kmr_ctl_provision *provision)
+{
+    return provision->apply ? NULL : provision->plan;
+}
+
 /* ---- The sizes ---- */
 
 void kmr_ctl_provision_add_size(json_t *sizes, const char *target,
@@ -99,7 +114,7 @@ kmr_err kmr_ctl_provision_ask_sizes(struct kmr_ctl_provision *provision)
     struct measure_reply reply;
 
     TRY(KMR_CTL_CALL(measure, provision->source, &request, &reply));
-    provision->sizes = json_incref(reply.source);
+    provision->sizes = reply.source;
     return 0;
 }
 
@@ -171,7 +186,10 @@ static kmr_err copy_file(const struct kmr_ctl_provision *provision,
         TRY(kmr_ctl_checksum_compare_file(provision->hosts, path));
     }
     KMR_INFO_EACH(to, others) {
-        TRY(kmr_ctl_file_copy(path, from, to, provision->apply));
+        const char *line = NULL;
+
+        TRY(kmr_ctl_file_copy(path, from, to, provision->apply, &line));
+        kmr_ctl_provision_say(plan_of(provision), to, line);
     }
     return 0;
 }
@@ -206,14 +224,15 @@ static kmr_err report(const struct kmr_ctl_provision *provision, const char *vm,
             kmr_ctl_obstacles_collect(&errors, answer->node, answer->error,
                                       answer->reply.errors);
         } else if (provision->only_online) {
-            printf("  %s: skipped, because it is offline\n", answer->node);
+            kmr_ctl_provision_say(plan_of(provision), answer->node,
+                                  "skipped, because it is offline");
         } else {
             kmr_ctl_obstacles_add(
                 &errors, "%s: the node or its kemarid is offline; start it",
                 answer->node);
         }
         KMR_INFO_EACH(action, answer->reply.actions) {
-            printf("  %s: %s\n", answer->node, action);
+            kmr_ctl_provision_say(plan_of(provision), answer->node, action);
         }
     }
     return kmr_ctl_obstacles_refuse(

@@ -13,7 +13,7 @@
 
 #include <jansson.h>
 
-#include "kemarictl/util/error.h"
+#include "kemarictl/guard/plan.h"
 
 struct kmr_ctl_provision {
     const char *xml;    /* the domain as it will be */
@@ -32,6 +32,7 @@ struct kmr_ctl_provision {
     bool only_online;    /* Offline hosts are skipped. */
     json_t *sizes;       /* of the new images; NULL to measure this node's */
     bool apply;          /* Create the missing images. */
+    struct kmr_ctl_plan *plan; /* Without `apply`, this gets the lines. */
 };
 
 /*
@@ -41,7 +42,11 @@ struct kmr_ctl_provision {
  */
 kmr_err kmr_ctl_provision(const struct kmr_ctl_provision *provision);
 
-/* Sets the new `sizes` to those of the images on `source`, from any node. */
+/* Adds a line about `node` to `plan`, or prints it for NULL. */
+void kmr_ctl_provision_say(struct kmr_ctl_plan *plan, const char *node,
+                           const char *text);
+
+/* Sets `sizes` to a scratch value with those of the images on `source`, from any node. */
 kmr_err kmr_ctl_provision_ask_sizes(struct kmr_ctl_provision *provision);
 
 /* Adds a disk to `sizes`. Its data takes `room` bytes on a file system. */

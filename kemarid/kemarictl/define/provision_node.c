@@ -15,6 +15,7 @@
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/obstacles.h"
+#include "kemarictl/define/provision.h"
 #include "kemarictl/define/provision_lvm.h"
 #include "kemarictl/define/references.h"
 #include "kemarictl/disk/domain.h"
@@ -408,7 +409,7 @@ static kmr_err provision_run(const struct provision_request *request,
 }
 
 kmr_err kmr_ctl_provision_here(const char *node, const char *xml, json_t *sizes,
-                               bool apply)
+                               struct kmr_ctl_plan *plan)
 {
     const struct provision_request request = {
         .xml = xml,
@@ -416,7 +417,7 @@ kmr_err kmr_ctl_provision_here(const char *node, const char *xml, json_t *sizes,
         .sizes = sizes,
         .replicated = true,
         .copies = true,
-        .apply = apply,
+        .apply = !plan,
     };
     struct provision_reply reply = { 0 };
 
@@ -427,7 +428,7 @@ kmr_err kmr_ctl_provision_here(const char *node, const char *xml, json_t *sizes,
         return kmr_ctl_fail(-EINVAL, "%s: %s", node, reply.errors[0]);
     }
     KMR_INFO_EACH(action, reply.actions) {
-        printf("  %s: %s\n", node, action);
+        kmr_ctl_provision_say(plan, node, action);
     }
     return 0;
 }

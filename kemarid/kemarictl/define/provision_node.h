@@ -4,6 +4,7 @@
 
 /* One node's part of kmr_ctl_provision(). */
 
+#include "kemarictl/guard/plan.h"
 #include "kemarictl/vm/task.h"
 
 /* The size of a disk that grows, or that is new and replicated. */
@@ -35,10 +36,10 @@ KMR_CTL_TASK_DECLARE(provision, KMR_CTL_PROVISION_REQUEST,
                      KMR_CTL_PROVISION_REPLY);
 
 /*
- * Checks or creates the images in `sizes` on the local `node`, as on any other
- * host, and prints that. This needs no kemarid.
+ * Creates the images in `sizes` on the local `node`, as on any other
+ * host. With a `plan`, it only checks, and notes them there.
  */
 kmr_err kmr_ctl_provision_here(const char *node, const char *xml, json_t *sizes,
-                               bool apply);
+                               struct kmr_ctl_plan *plan);
 
 #endif

@@ -7,66 +7,108 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "hypervisor/xmltree.h"
 #include "kemarictl/define/obstacles.h"
 #include "kemarictl/define/storage_removal.h"
+#include "kemarictl/disk/replica_history.h"
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/run/operation.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/records.h"
 #include "kemarictl/vm/virtual_domain.h"
-#include "kemarictl/util/scratch.h"
 
 #define REMOVE_STORAGE "--remove-all-storage"
 
 struct removal {
     bool only_definition; /* The resource stays, with its `config` file. */
-    char *obstacle;       /* why the nodes keep their records, or NULL */
+    const char *obstacle; /* why the nodes keep their records, or NULL */
     struct kmr_info_host_storage **storage; /* what is deleted, or NULL */
 };
 
 /* ---- The storage ---- */
 
-static kmr_err survey_storage(struct kmr_ctl_operation *op)
+/* After a release, one of the images belongs to a domain of libvirt. */
+static kmr_err refuse_undefined(const struct kmr_ctl_vm *vm)
+{
+    struct kmr_ctl_replica_history history = {};
+    const char *lines = "";
+
+    QUIETLY(kmr_ctl_replica_history_read(vm->name, &history));
+    for (unsigned i = 0; vm->generation > 0 && i < vm->replica_count; i++) {
+        lines = kmr_ctl_text("%s\n  the images on %s are %s", lines,
+                             vm->replicas[i].node,
+                             vm->replicas[i].current ? "current" : "stale");
+    }
+    KMR_CTL_EACH_IMAGE(image, history.images)
+    {
+        if (image->kind == KMR_CTL_IMAGE_DISK) {
+            lines = kmr_ctl_text("%s\n  disk %s was in %s", lines, image->name,
+                                 image->path);
+        }
+    }
+    return kmr_ctl_fail(-ENOENT,
+                        "%s has no definition, as after a release, so its "
+                        "images may be in use; delete the stale ones "
+                        "yourself, and run: kemarictl undefine %s%s",
+                        vm->name, vm->name, lines);
+}
+
+static kmr_err survey_storage(struct kmr_ctl_operation *op, bool is_defined)
 {
     struct removal *removal = op->state;
+    struct kmr_ctl_vm *vm = &op->vm;
 
     if (removal->obstacle) {
         return kmr_ctl_fail(-EBUSY,
-                            "the images of %s cannot be deleted, because "
-                            "%s",
-                            op->vm.name, removal->obstacle);
+                            "the images of %s cannot be deleted, because %s",
+                            vm->name, removal->obstacle);
     }
     /* An interrupted command has deleted the images before the definition. */
-    if (op->resuming && !op->vm.definition) {
+    if (op->resuming && !vm->definition) {
         return 0;
     }
-    TRY(kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_DEFINITION));
+    if (!is_defined && !vm->definition) {
+        return refuse_undefined(vm);
+    }
+    TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION));
     return kmr_ctl_storage_removal_survey(
-        kmr_ctl_nodes_hosts(op->vm.cluster.config, op->vm.name), op->vm.name,
+        kmr_ctl_nodes_hosts(vm->cluster.config, vm->name), vm->name,
         &removal->storage);
 }
 
-static void preview_storage(struct kmr_ctl_operation *op)
+static void plan_deletion(struct kmr_ctl_plan *plan, const char *vm,
+                          struct kmr_info_host_storage **storage)
 {
-    const struct removal *removal = op->state;
     const char **kept = NULL;
 
-    KMR_INFO_EACH(host, removal->storage) {
+    KMR_INFO_EACH(host, storage) {
         KMR_INFO_EACH(path, host->existing) {
-            kmr_ctl_operation_loses(op, "  %s: %s is deleted", host->node,
-                                    path);
+            KMR_CTL_PLAN(plan, KMR_CTL_DELETE, .vm = vm, .node = host->node,
+                         .path = path);
         }
         KMR_INFO_EACH(line, host->kept) {
             kmr_ctl_obstacles_add(&kept, "%s", line);
         }
     }
-    KMR_INFO_EACH(line, kept) {
-        printf("  %s\n", line);
+    if (storage && !kmr_ctl_plan_find(plan, KMR_CTL_DELETE, vm)) {
+        KMR_CTL_PLAN(plan, KMR_CTL_DELETE, .vm = vm, .outdated = true,
+                     .text = "  only files without data are left to delete");
     }
-    puts("Its backups, base images and other read-only files are kept.");
+    KMR_INFO_EACH(line, kept) {
+        kmr_ctl_plan_note(plan, "  %s", line);
+    }
+    kmr_ctl_plan_note(
+        plan, "Its backups, base images and other read-only files are kept.");
+}
+
+static void plan_keeping(struct kmr_ctl_plan *plan, const struct kmr_ctl_vm *vm)
+{
+    kmr_ctl_plan_note(plan,
+                      "Its images, UEFI variables and TPM state are kept.");
+    for (unsigned i = 0; vm->generation > 0 && i < vm->replica_count; i++) {
+        kmr_ctl_plan_note(plan, "  the images on %s are %s",
+                          vm->replicas[i].node,
+                          vm->replicas[i].current ? "current" : "stale");
+    }
 }
 
 /* ---- The plan ---- */
@@ -88,72 +130,81 @@ static kmr_err check_stopped(struct kmr_ctl_vm *vm)
     return vm->has_resource ? kmr_ctl_vm_require_stopped(vm) : 0;
 }
 
-static void print_constraints(const struct kmr_ctl_vm *vm)
+static kmr_err drop_resource(xmlNode *config, const void *vm)
+{
+    return kmr_ctl_vm_resource_delete(config, vm);
+}
+
+static void plan_resource(struct kmr_ctl_plan *plan,
+                          const struct kmr_ctl_vm *vm)
 {
     const struct kmr_ctl_vm_resource *resource = &vm->resource;
+    const char *top = resource->clone[0] ? resource->clone : resource->id;
 
-    printf("  the resource %s is removed\n",
-           resource->clone[0] ? resource->clone : resource->id);
+    KMR_CTL_PLAN(plan, KMR_CTL_CONFIGURE, .vm = vm->name, .edit = drop_resource,
+                 .data = vm->name, .replaces = resource->id,
+                 .text = kmr_ctl_text("  the resource %s is removed", top));
     KMR_XML_EACH(
-        each, vm->cluster.config,
-        "constraints/*[(@rsc|@with-rsc|@first|@then)[.='%s' or .='%s']]",
-        resource->id, resource->clone) {
-        printf("  the constraint %s is removed\n",
-               kmr_ctl_xml_str(each, "@id"));
+        id, vm->cluster.config,
+        "constraints/*[(@rsc|@with-rsc|@first|@then)[.='%s' or .='%s']]/@id",
+        resource->id, top) {
+        kmr_ctl_plan_note(plan, "  the constraint %s is removed",
+                          kmr_ctl_xml_str(id, "."));
     }
 }
 
-static void print_kept_replicas(const struct kmr_ctl_vm *vm)
+static const char *find_obstacle(const struct kmr_ctl_vm *vm)
 {
-    puts("Its images, UEFI variables and TPM state are kept.");
-    for (unsigned i = 0; vm->generation > 0 && i < vm->replica_count; i++) {
-        printf("  the images on %s are %s\n", vm->replicas[i].node,
-               vm->replicas[i].current ? "current" : "stale");
+    char *obstacle = NULL;
+
+    if (vm->has_site) {
+        return "it has the record of a second site, which applies to a new "
+               "definition";
     }
+    CATCH(&obstacle, kmr_ctl_records_check_nodes(vm));
+    return kmr_ctl_keep(obstacle, g_free);
 }
 
 static kmr_err check(struct kmr_ctl_operation *op)
 {
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *stored = NULL;
-    bool storage = kmr_ctl_command_flag(op->args, REMOVE_STORAGE);
+    bool deletes = kmr_ctl_command_flag(op->args, REMOVE_STORAGE);
     struct removal *removal = op->state;
+    struct kmr_ctl_plan *plan = &op->plan;
     struct kmr_ctl_vm *vm = &op->vm;
-    bool defined = QUIETLY(kmr_ctl_definition_load(vm->cluster.config, vm->name,
-                                                   &stored)) != -ENOENT;
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *stored = NULL;
+    bool is_defined = kmr_ctl_definition_load(vm->cluster.config, vm->name,
+                                              &stored) != -ENOENT;
 
-    if (!defined && !vm->has_resource && !vm->pair->present && !op->resuming &&
-        !kmr_ctl_records_has_history(vm->name)) {
+    if (!is_defined && !vm->has_resource && !vm->pair->present &&
+        !op->resuming && !kmr_ctl_records_has_history(vm->name)) {
         return kmr_ctl_fail(-ENOENT, "%s is not defined", vm->name);
     }
-    removal->only_definition = defined && vm->resource.config[0] && !storage;
+    removal->only_definition = is_defined && vm->resource.config[0] && !deletes;
     if (removal->only_definition) {
-        printf("Plan: the definition of %s is removed. Its resource stays, "
-               "because that uses %s.\n",
-               vm->name, vm->resource.config);
+        kmr_ctl_plan_summarize(plan,
+                               "the definition of %s is removed. Its resource "
+                               "stays, because that uses %s.",
+                               vm->name, vm->resource.config);
         return 0;
     }
-    if (vm->has_site) {
-        removal->obstacle = g_strdup("it has the record of a second site, "
-                                     "which applies to a new definition");
-    } else {
-        CATCH(&removal->obstacle, kmr_ctl_records_check_nodes(vm));
-    }
     TRY(check_stopped(vm));
-    if (storage) {
-        TRY(survey_storage(op));
-    }
-    printf("Plan: %s is removed from the cluster.\n", vm->name);
+    kmr_ctl_plan_summarize(plan, "%s is removed from the cluster.", vm->name);
     if (vm->has_resource) {
-        print_constraints(vm);
+        plan_resource(plan, vm);
     }
+    removal->obstacle = find_obstacle(vm);
     if (removal->obstacle) {
-        printf("The nodes keep its records, because %s.\n", removal->obstacle);
-    }
-    if (storage) {
-        preview_storage(op);
+        kmr_ctl_plan_note(plan, "The nodes keep its records, because %s.",
+                          removal->obstacle);
     } else {
-        print_kept_replicas(vm);
+        KMR_CTL_PLAN(plan, KMR_CTL_NEED);
     }
+    if (!deletes) {
+        plan_keeping(plan, vm);
+        return 0;
+    }
+    TRY(survey_storage(op, is_defined));
+    plan_deletion(plan, vm->name, removal->storage);
     return 0;
 }
 
@@ -162,10 +213,11 @@ static kmr_err check(struct kmr_ctl_operation *op)
 /* The storage would refuse the lower generations of a new ownership record. */
 static kmr_err release_disks(const struct kmr_ctl_vm *vm)
 {
-    return vm->definition && vm->generation > 0 &&
-                   vm->definition->storage == KMR_CTL_STORAGE_RESERVED
-               ? kmr_ctl_reservation_run("release", vm->definition->xml)
-               : 0;
+    if (!vm->definition || vm->generation == 0 ||
+        vm->definition->storage != KMR_CTL_STORAGE_RESERVED) {
+        return 0;
+    }
+    return kmr_ctl_reservation_run("release", vm->definition->xml);
 }
 
 static kmr_err remove_vm(struct kmr_ctl_operation *op)
@@ -173,10 +225,20 @@ static kmr_err remove_vm(struct kmr_ctl_operation *op)
     struct removal *removal = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
 
-    TRY(kmr_ctl_storage_removal_delete(removal->storage));
-    TRY(kmr_ctl_vm_delete_resource(vm));
-    if (removal->obstacle ||
-        CATCH(&removal->obstacle, release_disks(vm)) != 0) {
+    if (removal->storage) {
+        TRY(kmr_ctl_effect_begin(KMR_CTL_DELETE, vm->name));
+        op->unfinished = true;
+        TRY(kmr_ctl_storage_removal_delete(removal->storage));
+    }
+    /* The lock does not keep pcs from enabling the resource. */
+    TRY(kmr_ctl_vm_load(vm));
+    TRY(check_stopped(vm));
+    op->unfinished = true;
+    TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, drop_resource, vm->name));
+    if (!removal->obstacle && release_disks(vm) != 0) {
+        removal->obstacle = kmr_ctl_text("%s", kmr_ctl_last_error());
+    }
+    if (removal->obstacle) {
         return 0;
     }
     /* Until it forgets the VM, kemarid replaces a missing TPM state image. */
@@ -184,18 +246,22 @@ static kmr_err remove_vm(struct kmr_ctl_operation *op)
     return kmr_ctl_storage_removal_delete(removal->storage);
 }
 
+static kmr_err drop_definition(xmlNode *config, const char *vm)
+{
+    TRY(kmr_ctl_virtual_domain_forget(config, vm));
+    return kmr_ctl_definition_remove(config, vm);
+}
+
 static kmr_err run(struct kmr_ctl_operation *op)
 {
     const struct removal *removal = op->state;
     const char *vm = op->vm.name;
 
-    op->unfinished = true;
+    op->unfinished = op->resuming;
     if (!removal->only_definition) {
         TRY(remove_vm(op));
     }
-    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_virtual_domain_forget,
-                               vm));
-    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_definition_remove, vm));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, drop_definition, vm));
     printf("%s is no longer defined. %s\n", vm,
            kmr_ctl_command_flag(op->args, REMOVE_STORAGE)
                ? "Its images are deleted."
@@ -206,13 +272,6 @@ static kmr_err run(struct kmr_ctl_operation *op)
                removal->obstacle, vm);
     }
     return 0;
-}
-
-static void clear(void *state)
-{
-    struct removal *removal = state;
-
-    g_free(removal->obstacle);
 }
 
 static const struct kmr_ctl_option options[] = {
@@ -227,11 +286,11 @@ KMR_CTL_COMMAND(undefine) = {
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Remove a stopped VM, with its resource and its records",
     .unprivileged = true,
+    .declares = true,
     .destructive = true,
     .leaves = KMR_CTL_UNFINISHED_REMOVE,
     .finishes = KMR_CTL_UNFINISHED_REMOVE | KMR_CTL_UNFINISHED_CREATE,
     .state_size = sizeof(struct removal),
     .check = check,
     .run = run,
-    .clear = clear,
 };

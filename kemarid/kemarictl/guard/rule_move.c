@@ -60,8 +60,9 @@ static void judge_move(const struct kmr_ctl_plan *plan,
                                                     pair->network.reason));
     }
     /* A repair moves the guest to the replica that the user has chosen. */
-    if (!*pair->verify.mismatch ||
-        kmr_ctl_plan_find(plan, KMR_CTL_GIVE_UP, vm)) {
+    auto repair = kmr_ctl_plan_find(plan, KMR_CTL_GIVE_UP, vm);
+
+    if (!*pair->verify.mismatch || (repair && !repair->outdated)) {
         return;
     }
     KMR_CTL_REMARK(

@@ -2,13 +2,16 @@
 /*
  * The rule that no two VMs have the same name, UUID, writable image or MAC
  * address, as after the copy of an XML. libvirt and QEMU notice that only
- * within one node.
+ * within one node. A new name must also be usable.
  */
 #include <errno.h>
 
+#include "common/vm_id.h"
 #include "kemarictl/guard/judge.h"
 #include "kemarictl/guard/unique.h"
+#include "kemarictl/util/new_name.h"
 #include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/definition.h"
 
 const char *kmr_ctl_unique_find(const struct kmr_ctl_domain *one,
                                 const struct kmr_ctl_domain *other)
@@ -57,6 +60,38 @@ static const char *find_conflict(const struct kmr_ctl_domain *new,
     return kmr_ctl_unique_find(other, new);
 }
 
+/* A damaged definition has no claim, but still has its name. */
+static bool exists(const xmlNode *config, const char *vm)
+{
+    g_auto(GStrv) defined = kmr_ctl_definition_list(config);
+
+    return kmr_info_contains((const char **)defined, vm) ||
+           kmr_ctl_vm_resource_primitive(config, vm);
+}
+
+/* A VM that exists keeps any name. `new` is NULL if the XML is invalid. */
+static kmr_err check_name(const struct kmr_ctl_evidence *evidence,
+                          const struct kmr_ctl_effect *effect,
+                          const struct kmr_ctl_domain *new)
+{
+    if (!exists(evidence->cluster->config, effect->vm)) {
+        g_autofree char *name = kmr_vm_id_name(effect->vm);
+
+        return kmr_ctl_new_name_check(new ? new->name : name);
+    }
+    auto namesake = KMR_INFO_FIND(evidence->claims, vm, effect->vm);
+    /* An interrupted rename may have left the VM under both names. */
+    bool is_same =
+        new &&namesake &&
+        namesake->domain &&g_str_equal(namesake->domain->uuid, new->uuid);
+
+    if (effect->replaces && !is_same) {
+        return kmr_ctl_fail(-EEXIST, "the cluster already has a VM named %s",
+                            effect->vm);
+    }
+    return 0;
+}
+
 static void judge_definition(const struct kmr_ctl_evidence *evidence,
                              const struct kmr_ctl_effect *effect,
                              struct kmr_ctl_ruling *ruling)
@@ -64,7 +99,14 @@ static void judge_definition(const struct kmr_ctl_evidence *evidence,
     const char *former = effect->replaces ? effect->replaces : effect->vm;
     auto old = KMR_INFO_FIND(evidence->claims, vm, former);
     auto new = kmr_ctl_domain_try(effect->xml);
+    char *refusal = NULL;
+    int err = CATCH(&refusal, check_name(evidence, effect, new));
 
+    if (err) {
+        KMR_CTL_REMARK(ruling, .err = err,
+                       .text = kmr_ctl_keep(refusal, g_free));
+        return;
+    }
     KMR_INFO_EACH(claim, evidence->claims) {
         if (!new || g_str_equal(claim->vm, effect->vm) ||
             g_str_equal(claim->vm, former)) {

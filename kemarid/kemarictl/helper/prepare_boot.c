@@ -10,7 +10,7 @@
 #include "hypervisor/saved_state.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/doctor/precondition.h"
-#include "kemarictl/operate/device_change.h"
+#include "kemarictl/operate/hotplug.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/pending_edit.h"
@@ -32,7 +32,7 @@ static kmr_err prepare_boot(const char *vm, const char *node)
     }
 
     g_autofree char *target =
-        kmr_ctl_device_change_unfilled(cluster.config, vm, node);
+        kmr_ctl_hotplug_unfilled(cluster.config, vm, node);
 
     fputs(target ? target : "", stdout);
     kmr_ctl_pending_edit_clear(&cluster, vm);

@@ -9,32 +9,33 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/checksum.h"
 #include "kemarictl/operate/device_change.h"
-#include "kemarictl/util/program.h"
-#include "kemarictl/vm/nodes.h"
+
+static struct kmr_ctl_disk *find_drive(const struct kmr_ctl_domain *domain,
+                                       const char *target)
+{
+    auto disk = kmr_ctl_domain_disk(domain, target);
+
+    return disk && kmr_xml_prop_is(disk->element, "device", "cdrom") ? disk
+                                                                     : NULL;
+}
 
 /* Makes the <disk> `drive` name the ISO image `path`, or none for NULL. */
 static void set_medium(xmlNode *drive, const char *path)
 {
-    xmlNode *old;
-
-    while ((old = kmr_xml_find(drive, "source | backingStore"))) {
-        kmr_xml_drop(old);
-    }
-    xmlSetProp(drive, BAD_CAST "type", BAD_CAST "file");
-    xmlSetProp(kmr_xml_ensure_child(drive, "driver"), BAD_CAST "type",
-               BAD_CAST "raw");
-    xmlUnsetProp(kmr_xml_child(drive, "target"), BAD_CAST "tray");
+    kmr_xml_drop_all(drive, "source | backingStore | target/@tray");
+    kmr_xml_set(drive, "type", "file");
+    kmr_xml_set(kmr_xml_ensure_child(drive, "driver"), "type", "raw");
     if (path) {
-        xmlSetProp(kmr_xml_ensure_child(drive, "source"), BAD_CAST "file",
-                   BAD_CAST path);
+        kmr_xml_set(kmr_xml_ensure_child(drive, "source"), "file", path);
     }
 }
 
 static kmr_err parse(struct kmr_ctl_operation *op)
 {
-    return kmr_ctl_command_flag(op->args, "--eject") == !op->args->operands[2]
-               ? 0
-               : kmr_ctl_fail(-EINVAL, "cd needs either a file or --eject");
+    if (kmr_ctl_command_flag(op->args, "--eject") != !op->args->operands[2]) {
+        return kmr_ctl_fail(-EINVAL, "cd needs either a file or --eject");
+    }
+    return 0;
 }
 
 static kmr_err check(struct kmr_ctl_operation *op)
@@ -42,16 +43,12 @@ static kmr_err check(struct kmr_ctl_operation *op)
     const char *target = op->args->operands[1], *file = op->args->operands[2];
     g_autofree char *path = file ? g_canonicalize_filename(file, NULL) : NULL;
     struct kmr_ctl_device_change *change = op->state;
-    int err = kmr_ctl_device_change_begin(op);
-    xmlNode *live, *defined, *source;
 
-    if (err) {
-        return err;
-    }
-    live = kmr_ctl_device_change_find(change->live, target);
-    defined = kmr_ctl_device_change_find(change->defined, target);
-    if (!kmr_xml_prop_is(live, "device", "cdrom") ||
-        !kmr_xml_prop_is(defined, "device", "cdrom")) {
+    TRY(kmr_ctl_device_change_begin(op));
+    auto live = find_drive(change->live, target);
+    auto defined = find_drive(change->defined, target);
+
+    if (!live || !defined) {
         return kmr_ctl_fail(-ENOENT,
                             "%s has no CD drive %s; see: kemarictl dumpxml %s",
                             change->vm, target, change->vm);
@@ -62,39 +59,41 @@ static kmr_err check(struct kmr_ctl_operation *op)
                             "%s is not a regular file; make an ISO image of it",
                             path);
     }
-    printf("Plan: drive %s of %s gets %s.\n", target, change->vm,
-           path ? path : "no medium");
-    source = kmr_xml_child(live, "source");
-    change->done = path ? kmr_xml_prop_is(source, "file", path) : !source;
-    set_medium(live, path);
-    set_medium(defined, path);
-    if ((err = kmr_ctl_device_change_store(change, false)) || !path ||
-        (err = kmr_ctl_device_change_provision(change, false))) {
-        return err;
+    kmr_ctl_plan_summarize(&op->plan, "drive %s of %s gets %s.", target,
+                           change->vm, path ? path : "no medium");
+    change->done = path ? g_strcmp0(live->path, path) == 0
+                        : live->kind == KMR_CTL_DISK_EMPTY;
+    set_medium(live->element, path);
+    set_medium(defined->element, path);
+    TRY(kmr_ctl_device_change_plan(change));
+    if (!path) {
+        return 0;
     }
-    return kmr_ctl_checksum_compare_disk(
-        kmr_ctl_nodes_hosts(op->vm.cluster.config, op->vm.name),
-        op->vm.definition, defined);
+    TRY(kmr_ctl_device_change_provision(change, false));
+    return kmr_ctl_checksum_compare_disk(change->provision.hosts,
+                                         op->vm.definition, defined->element);
 }
 
-static kmr_err change_medium(struct kmr_ctl_operation *op)
+static kmr_err change_medium(struct kmr_ctl_device_change *change)
 {
-    struct kmr_ctl_device_change *change = op->state;
-    const char *target = op->args->operands[1];
-    int err = op->args->operands[2]
-                  ? kmr_ctl_device_change_provision(change, true)
-                  : 0;
+    const struct kmr_ctl_args *args = change->op->args;
+    auto drive = find_drive(change->live, args->operands[1]);
 
-    if (!err && !change->done &&
-        !(err = kmr_ctl_device_change_suspend(change))) {
-        printf("Changing the medium of %s\n", target);
-        err = kmr_ctl_device_change_virsh(
-            change,
-            KMR_ARGV("update-device", "--live", change->vm, "/dev/stdin"),
-            kmr_ctl_device_change_find(change->live, target), NULL);
+    if (args->operands[2]) {
+        TRY(kmr_ctl_device_change_provision(change, true));
     }
-    err = err ? err : kmr_ctl_device_change_store(change, true);
-    return kmr_ctl_device_change_end(change, err);
+    if (!change->done) {
+        TRY(kmr_ctl_device_change_suspend(change));
+        printf("Changing the medium of %s\n", drive->target);
+        TRY(kmr_ctl_device_change_apply(change, "update-device",
+                                        drive->element));
+    }
+    return kmr_ctl_device_change_store(change);
+}
+
+static kmr_err run(struct kmr_ctl_operation *op)
+{
+    return kmr_ctl_device_change_end(op->state, change_medium(op->state));
 }
 
 static const struct kmr_ctl_option options[] = {
@@ -108,8 +107,8 @@ KMR_CTL_COMMAND(cd) = {
     .options = options,
     .summary = "Change the medium in a CD drive",
     .details = "The ISO image is copied to each host that lacks it.",
-    KMR_CTL_DEVICE_CHANGE,
+    KMR_CTL_DEVICE_CHANGE(struct kmr_ctl_device_change),
     .parse = parse,
     .check = check,
-    .run = change_medium,
+    .run = run,
 };

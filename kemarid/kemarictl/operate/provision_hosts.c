@@ -75,13 +75,6 @@ static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
     return !kmr_ctl_pair_status_is_deleted(vm->pair);
 }
 
-static void clear(void *state)
-{
-    struct kmr_ctl_provision *provision = state;
-
-    json_decref(provision->sizes);
-}
-
 static const struct kmr_ctl_option options[] = {
     { "--all", NULL, "Do so for all VMs", false },
     { 0 },
@@ -98,5 +91,4 @@ KMR_CTL_COMMAND(provision) = {
     .selects = selects,
     .check = check,
     .run = run,
-    .clear = clear,
 };
