@@ -56,7 +56,8 @@ def enable(vm):
 
 
 def images(vm):
-    return [node for node in NODES if (TOP / node / f"images/{vm}.img").exists()]
+    return [node for node in NODES
+            if (TOP / node / f"images/{vm}.img").exists()]
 
 
 @cases("state, words, image",
@@ -88,8 +89,8 @@ def test_name_that_is_taken_during_the_check_is_refused(cluster):
 
 
 @cases("words",
-       undefine=(["undefine", "vm0", *DELETE],),
-       domrename=(["domrename", "vm0", "web"],))
+       undefine=["undefine", "vm0", *DELETE],
+       domrename=["domrename", "vm0", "web"])
 def test_vm_that_is_enabled_during_the_check_stays(cluster, words):
     cluster.reset("stopped")
     before_task(cluster, lambda: enable("vm0"))
@@ -176,6 +177,13 @@ def test_move_does_not_choose_between_replicas_that_differ(cluster):
     cluster.kemarid.pairs["vm0"] = {"verify": {"mismatch": "vda differs"}}
     assert "kemarictl verify vm0 --keep" in kemarictl(
         "move-disk", "vm0", "vda", IMAGES / "moved.img", status=1)
+
+
+def test_clone_gets_no_name_with_a_control_character(cluster):
+    cluster.reset("stopped")
+    kemarictl("backup", "vm0", WORK)
+    assert "control character U+000D" in kemarictl("recover", "vm0", WORK,
+                                                   "--as=web\r", status=1)
 
 
 def test_images_without_a_definition_are_left_to_the_user(cluster):

@@ -120,10 +120,8 @@ def test_control_character_in_a_new_name_is_refused(create, code):
     path.write_text(DOMAIN.format(name=f"web&#{code};", number=3, more="",
                                   mac="52:54:00:00:00:03"))
     name = f"web{chr(code)}"
-    for status, *words in ((1, "define", path), (1, "domrename", "vm0", name),
-                           (2, "recover", "vm0", "/run", f"--as={name}")):
-        assert f"control character U+{code:04X}" in kemarictl(*words,
-                                                              status=status)
+    for words in ("define", path), ("domrename", "vm0", name):
+        assert f"control character U+{code:04X}" in kemarictl(*words, status=1)
     assert Path("/run/cib.xml").read_text() == cib
 
 

@@ -18,7 +18,6 @@
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/interrupt.h"
-#include "kemarictl/util/new_name.h"
 #include "kemarictl/vm/genid.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/nodes.h"
@@ -196,7 +195,6 @@ static kmr_err parse(struct kmr_ctl_operation *op)
                    ? kmr_ctl_fail(-EINVAL, "--new-macs needs --as")
                    : 0;
     }
-    TRY(kmr_ctl_new_name_check(name));
     recovery->vm = kmr_ctl_keep(kmr_vm_id(name), g_free);
     op->vm.name = recovery->vm;
     return 0;

@@ -269,7 +269,7 @@ kmr_err kmr_ctl_create_start(struct kmr_ctl_operation *op)
     } else if (!vm->has_resource && vm->generation == 0) {
         TRY(provide(vm, true));
     }
-    TRY(kmr_ctl_precondition_establish());
+    TRY(kmr_ctl_precondition_provide(&vm->cluster));
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_create,
                                vm->name));
     TRY(kmr_ctl_vm_clear_failures(vm));

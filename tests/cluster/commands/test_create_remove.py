@@ -40,8 +40,9 @@ def remove(guest, node="node2"):
     assert_kemarictl(node, f"undefine {guest.name} {DELETE}", 0)
 
 
-def kill(command, program, word):
-    done = intercept("node1", command, program, word)
+def kill(command, program, word, condition="true"):
+    done = intercept("node1", command, program, word,
+                     f"{condition} && kill -9 $KEMARICTL")
     assert done.returncode in (-9, 137), done.stdout + done.stderr
 
 
@@ -91,7 +92,7 @@ def test_removal_refuses_what_others_use(guest):
                and guest.file(node).exists() for node in ledger.NODES)
     pair.on("node2", "touch", f"{image}.before-restore-20270105T095609.1Z")
     assert_kemarictl("node1", undefine, 2, "did not list all of this")
-    kill(undefine, "cibadmin", "with-rsc*acl_permission")
+    kill(undefine, "cibadmin", "delete*resources/clone")
     assert_kemarictl("node2", f"start {name}", 1, "undefine of")
     assert_kemarictl("node2", undefine, 0, "Its images are deleted")
     assert not leftovers.find(name, "guest2")
@@ -111,6 +112,9 @@ def test_kept_stale_replica_does_not_boot(guest):
         "qcow2", "replica", "mismatches"}
     pair.shell("node1", f"sed 's|<uuid>.*</uuid>||' {guest.xml} >/run/new.xml")
     assert_kemarictl("node1", "define /run/new.xml --start", 1, "has data")
+    pair.shell("node1", f"sed 's|<name>|&new|' {guest.xml} >/run/new.xml")
+    assert_kemarictl("node1", "define /run/new.xml --dry-run", 0,
+                     "its newest replica boots")
     assert_kemarictl("node1", f"define {guest.xml} --start", 0, "is protected")
     guest.write()
 
@@ -138,7 +142,7 @@ def test_offline_host_keeps_the_records(guest):
     pair.wait_for_output("node1", f"kemarictl undefine {name} --dry-run",
                          offline)
     assert_kemarictl("node1", f"undefine {name} {DELETE}", 1, offline)
-    assert_kemarictl("node1", f"domrename {name} new", 1, offline)
+    assert_kemarictl("node1", f"domrename {name} new", 1, "needs node3")
     assert_kemarictl("node1", f"undefine {name}", 0, "Its records stay")
     faults.repair()
     for node in ledger.NODES:
@@ -159,7 +163,7 @@ def test_killed_creation_is_finished_or_canceled(guest):
     # Without a definition, only the same command can go on.
     kill(f"{define} --size=64M", "qemu-img", "create")
     assert_kemarictl("node2", "status", None, f"kemarictl {define} --size=64M")
-    kill(f"{define} --size=64M", "cibadmin", "patch")
+    kill(f"{define} --size=64M", "cibadmin", "patch*promotable")
     assert_kemarictl("node2", "status", None, f"kemarictl start {name}")
     assert_kemarictl("node2", f"cancel {name}", 0, "--remove-all-storage")
     assert_kemarictl("node2", f"undefine {name} {DELETE}", 0)
@@ -167,9 +171,9 @@ def test_killed_creation_is_finished_or_canceled(guest):
 
     # A second run of virt-install chooses another UUID.
     guest.install("node1")
-    kill(define, "cibadmin", "patch")
+    kill(define, "cibadmin", "patch*promotable")
     guest.define()
-    kill(define, "cibadmin", "patch")
+    kill(define, "cibadmin", "patch*promotable")
     guest.file("node3").unlink()
     guest.kemarictl("node2", "start")
     assert guest.file("node3").exists()
@@ -191,7 +195,7 @@ def test_rename_keeps_the_replicas_state(guest):
     admin.pcs(f"constraint order promote {old}-clone then service id=after")
     pacemaker.ban(guest.resource, "node2", promoted=True)
     before = guest.status()
-    assert_kemarictl("node1", f"domrename {old} a/b", 2, "does not allow")
+    assert_kemarictl("node1", f"domrename {old} a/b", 1, "does not allow")
     pair.on("node3", "virsh", "define", guest.xml.replace(old, "vm0"))
     assert_kemarictl("node1", f"domrename {old} vm0", 1, "node3: libvirt has")
     pair.on("node3", "virsh", "undefine", "vm0")
@@ -207,8 +211,8 @@ def test_rename_keeps_the_replicas_state(guest):
 
     # Each kill is a step later. Meanwhile the origin's replica must not boot.
     rename = f"domrename {old} www"
-    kill(rename, "cibadmin", "patch")
-    kill(rename, "cibadmin", "kemari-former")
+    kill(rename, "cibadmin", "patch*kemari-rename")
+    kill(rename, "cibadmin", "query", "cibadmin -Q | grep -q kemari-rename")
     for command in "start www", "cancel www", f"cancel {old}", "undefine www":
         assert_kemarictl("node2", command, 1, f"kemarictl {rename}")
     pacemaker.enable("www-clone")
