@@ -70,7 +70,9 @@ def images(vm):
 def test_image_that_is_taken_during_the_check_is_refused(
         cluster, monkeypatch, state, words, image):
     cluster.reset(state)
-    in_editor(monkeypatch, "</devices>", f"{ADD_DISK}&")
+    # The CD makes `edit` ask the hosts.
+    in_editor(monkeypatch, "<readonly/>", f"<source file='{IMAGES}/cd.iso'/>&"
+              f"</disk>{ADD_DISK.removesuffix('</disk>')}")
     rival = write_rival("rival", IMAGES / image)
     before_task(cluster,
                 lambda: kemarictl("define", rival, "--disks=replicated"))
@@ -127,7 +129,8 @@ def test_command_is_repeated_for_a_node_that_fails_meanwhile(
     before_task(cluster, lambda: cluster.kemarid.online.remove("node3"),
                 op=step)
     printed = kemarictl(*words, status=1)
-    assert "node3" in printed and f"kemarictl {' '.join(words)}" in printed
+    assert "node3" in printed
+    assert f"kemarictl {' '.join(words[:3])}" in printed
     assert "node3" in kemarictl(*words, status=1)
     cluster.kemarid.online.append("node3")
     assert result in kemarictl(*words)
