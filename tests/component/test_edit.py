@@ -216,10 +216,16 @@ def test_implausible_memory_needs_force(create, monkeypatch):
 
 def test_mac_address_of_another_vm_is_refused(create, monkeypatch):
     monkeypatch.setenv("VISUAL", f"sed -i s/{OWN_MAC}/52:54:0:A:BC:2/")
-    assert "the MAC address 52:54:0:A:BC:2 belongs to the VM other" in edit(
+    assert f"the MAC address {OTHER_MAC} belongs to the VM other" in edit(
         status=1)
     create(mac=OTHER_MAC)  # An earlier release has allowed this.
     edit("--vcpus=2")
+
+
+def start_nodes():
+    run("crm_simulate", "--xml-file=/run/cib.xml", "--simulate",
+        "--quorum=true", "--save-output=/run/cib.xml",
+        *(f"--node-up={node}" for node in NODES))
 
 
 def pending():
@@ -238,6 +244,7 @@ def test_edit_is_pending_until_the_boot(create):
     assert "reboot" not in edit("--on-poweroff=destroy")
     assert not pending()
 
+    start_nodes()
     assert "kemarictl reboot vm0" in edit("--memory=1G")
     edit("--memory=512M")
     assert not pending()
@@ -287,9 +294,7 @@ def shut_node_down():
 def add_dependent():
     run("cibadmin", "--create", "--scope=constraints", "--xml-text",
         "<rsc_order id='o' first='vm0-clone' then='service'/>")
-    run("crm_simulate", "--xml-file=/run/cib.xml", "--simulate",
-        "--quorum=true", "--save-output=/run/cib.xml",
-        *(f"--node-up={node}" for node in NODES))
+    start_nodes()
 
 
 def off(cause):
