@@ -235,9 +235,6 @@ def pending():
 
 
 def test_edit_is_pending_until_the_boot(create):
-    # The status advises a reboot only on a node that is online.
-    run("crm_simulate", "--xml-file=/run/cib.xml", "--save-output=/run/cib.xml",
-        *(f"--node-up={node}" for node in NODES))
     set_status(runs=False)
     assert "reboot" not in edit("--memory=512M")
     set_status()
