@@ -61,9 +61,17 @@ def constrain(xml):
     run("cibadmin", "--create", "--scope=constraints", "--xml-text", xml)
 
 
-def order(first, then):
-    constrain(f"<rsc_order id='after' first='{first}-clone' then='{then}-clone'"
-              " first-action='promote' then-action='promote'/>")
+def colocate():
+    constrain("<rsc_colocation id='with' rsc='vm1-clone' rsc-role='Promoted' "
+              "with-rsc='vm0-clone' with-rsc-role='Promoted' "
+              "score='INFINITY'/>")
+
+
+def start(vm):
+    """The mock has no kemarid that would give the domain to libvirt."""
+    kemarictl("start", vm)
+    (TOP / "node1/domains" / vm).write_text(
+        definition(ElementTree.parse(CIB).getroot(), vm, "domain"))
 
 
 def last_backup():
@@ -72,11 +80,11 @@ def last_backup():
     return status["pairs"][0]["last_backup"]
 
 
-def set_up_site(cluster):
+def set_up_site():
     """Makes this site primary. The other one has never had the VM."""
     (OTHER / "vm0").mkdir()
     write_peer(generation=0)
-    kemarictl("start", "vm0")
+    start("vm0")
     kemarictl("site", "setup", "vm0", SHARED, OTHER)
 
 
@@ -144,7 +152,7 @@ def test_timer_goes_on_with_a_local_chain(cluster):
     for vm in "vm0", "vm1":
         kemarictl("backup", vm, LOCAL, "--local")
     for vm in "vm0", "vm1":
-        kemarictl("start", vm)
+        start(vm)
     printed = kemarictl("backup", "--all", LOCAL, "--dry-run",
                         f"--scratch={SHARED}")
     assert printed.count("WARNING: node2 does not see") == 2
@@ -183,16 +191,16 @@ def test_forwarded_backup_credits_its_user(cluster):
 
 def test_restore_stops_no_other_vm(cluster):
     kemarictl("backup", "vm0", SHARED)
-    order("vm0", "vm1")
+    colocate()
     for vm in "vm0", "vm1":
-        kemarictl("start", vm)
+        start(vm)
     assert "vm1 would be stopped" in restore(SHARED, status=1)
     assert runs("vm0") and runs("vm1")
 
 
 def test_restore_promises_only_a_possible_boot(cluster):
     kemarictl("backup", "vm0", SHARED)
-    kemarictl("start", "vm0")
+    start("vm0")
     constrain("<rsc_order id='after' first='vm1-clone' then='vm0-clone' "
               "first-action='promote' then-action='promote' "
               "symmetrical='false'/>")
@@ -207,13 +215,13 @@ def test_restore_promises_only_a_possible_boot(cluster):
 
 
 def test_site_stops_no_other_resource_unnamed(cluster):
-    set_up_site(cluster)
+    set_up_site()
     constrain("<rsc_ticket id='also' rsc='service' ticket='vm0'/>")
     assert "service would be stopped" in kemarictl("site", "demote", "vm0",
                                                    status=1)
     run("cibadmin", "--delete", "--xml-text", "<rsc_ticket id='also'/>")
-    order("vm0", "vm1")
-    kemarictl("start", "vm1")
+    colocate()
+    start("vm1")
     assert "vm1 would be stopped" in kemarictl("site", "demote", "vm0",
                                                status=1)
     assert runs("vm0") and runs("vm1")
@@ -225,7 +233,7 @@ def test_site_stops_no_other_resource_unnamed(cluster):
 
 def test_promotion_tells_the_guest(cluster):
     add_genid(uuid.uuid4())
-    set_up_site(cluster)
+    set_up_site()
     kemarictl("stop", "vm0")
     kemarictl("site", "demote", "vm0")
     before = genid("vm0")
