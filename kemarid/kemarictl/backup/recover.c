@@ -240,6 +240,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         .source = op->vm.node,
         .replicated = true,
         .sizes = json_object(),
+        .plan = &op->plan,
     };
     TRY(plan_images(op));
     return kmr_ctl_provision(&recovery->provision);
