@@ -373,10 +373,13 @@ static enum kmr_stay stay_reason(const struct kmr_health *health,
     }
     /*
      * A takeover rescues a guest whose memory is damaged. So it is exempt from
-     * this check, from the one against moving back, and from the queue.
+     * these checks, from the one against moving back, and from the queue.
      */
     if (pair->no_network && !entry->takeover) {
         return KMR_STAY_NETWORK;
+    }
+    if (pair->mismatched && !entry->takeover) {
+        return KMR_STAY_MISMATCH;
     }
     if (kmr_color_rank(pair->standby_color) >= rank) {
         return KMR_STAY_NOT_BETTER;

@@ -50,6 +50,7 @@
     X(UNPROTECTED, "the VM has no synchronized standby")                \
     X(NETWORK, "the standby's node lacks the guest's network")          \
     X(SICK, "the standby cannot use its storage, or cannot vote")       \
+    X(MISMATCH, "the standby's replica is known to differ")             \
     X(NOT_BETTER, "the standby's node is no healthier")                 \
     X(CAME_FROM, "the VM recently left the standby's node")             \
     X(RATE_LIMIT, "the VM was moved too often in the last hour")        \
@@ -146,6 +147,7 @@ struct kmr_health_pair {
     bool busy;          /* A handover is in progress. */
     bool no_network;    /* The standby's node lacks the guest's network. */
     bool sick;          /* The standby is sick (side_health.h). */
+    bool mismatched;    /* The replicas are known to differ. */
 };
 
 #define KMR_HEALTH_ACTIONS(X)                                      \

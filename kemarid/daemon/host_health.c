@@ -153,6 +153,7 @@ static void summarize_pair(const struct kmr_vm *vm,
         .nonpromotable = pair->nonpromotable,
         .no_network = pair->network.move == KMR_NETWORK_MOVE_REFUSED,
         .sick = paired && peer && peer->side.fault != KMR_SIDE_NONE,
+        .mismatched = pair->demand.mismatched,
         /* A move can start if no vote is in progress. */
         .ready =
             pair->phase == KMR_PHASE_PROTECTED && pair->claim == KMR_CLAIM_NONE,

@@ -296,6 +296,11 @@ static void test_health_moves_only_damaged_memory(void **state)
     kmr_health_request_move(&health, "vm0", KMR_VERDICT_MOVE_PAIR, "");
     kmr_health_evaluate(&health, &pair, 1, 1, &out);
     assert_int_equal(out.list[0].stay, KMR_STAY_NETWORK);
+    pair.no_network = false;
+    pair.mismatched = true;
+    kmr_health_evaluate(&health, &pair, 1, 1, &out);
+    assert_int_equal(out.list[0].stay, KMR_STAY_MISMATCH);
+    pair.no_network = true;
     kmr_health_request_move(&health, "vm0", KMR_VERDICT_TAKEOVER, "");
     kmr_health_evaluate(&health, &pair, 1, 2, &out);
     assert_int_equal(out.list[0].action, KMR_HEALTH_ACTION_TAKEOVER);
