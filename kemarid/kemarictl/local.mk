@@ -198,7 +198,8 @@ kemarictl_SOURCES = \
 	%D%/operate/console_session.c %D%/operate/console_session.h \
 	%D%/operate/detach.c \
 	%D%/operate/device_change.c %D%/operate/device_change.h \
-	%D%/operate/drain.c \
+	%D%/operate/drain.c %D%/operate/drain.h \
+	%D%/operate/drain_moves.c %D%/operate/drain_plan.c \
 	%D%/operate/force_quorum.c \
 	%D%/operate/grow.c %D%/operate/grow.h \
 	%D%/operate/handover.c \

@@ -93,7 +93,7 @@ def test_network_that_ends_at_the_host_needs_consent(guest):
     warning = "a network of the guest ends at node1"
     assert_kemarictl("node3", f"status {guest.name}", 1, warning)
     assert_kemarictl("node3", "overview", 0, "WARNING")
-    assert_kemarictl("node3", "drain node1 --dry-run", 1, "its connections")
+    assert_kemarictl("node3", "drain node1 --dry-run", 1, warning)
     run("drill", 1, warning)
     run("handover --dry-run", 0, f"WARNING: {warning}")
     run("handover", 0)
@@ -115,7 +115,7 @@ def test_network_without_probes_needs_consent(guest):
     run("status", 1, "network-unchecked")
     for command in "handover", "handover --dry-run", "drill":
         run(command, 1, warning)
-    assert_kemarictl("node3", "drain node1 --dry-run", 1, "is not probed")
+    assert_kemarictl("node3", "drain node1 --dry-run", 1, warning)
     for node in ledger.NODES:
         configure.kemarid(node, f"[health {guest.name}]", "network_probes = no")
     guest.wait("to lose its warning",

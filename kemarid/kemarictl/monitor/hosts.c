@@ -2,47 +2,22 @@
 /* Lists the nodes of the cluster, including those that are offline. */
 #include "kemarictl/monitor/hosts.h"
 
-#include <stdio.h>
-
 #include "kemarictl/doctor/critical_nodes.h"
 #include "kemarictl/doctor/root_cause.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/drained.h"
+#include "kemarictl/vm/pacemaker.h"
 
 #define MISSING_NAMES_MAX 3
-
-/* kemarid's view counts, because it is newer than Pacemaker's. */
-static const char *state_of(const struct kmr_ctl_facts *facts,
-                            const struct kmr_ctl_node_facts *node)
-{
-    if (!node->member.responsive) {
-        if (node->member.present
-                ? node->member.corosync
-                : kmr_xml_prop_is(node->mon, "online", "true")) {
-            return "unreachable";
-        }
-        return kmr_xml_prop_is(node->mon, "unclean", "true") ? "unclean"
-                                                             : "offline";
-    }
-    if (kmr_xml_prop_is(node->mon, "maintenance", "true") ||
-        kmr_xml_find(facts->mon,
-                     "summary/cluster_options[@maintenance-mode='true']")) {
-        return "maintenance";
-    }
-    /* Pacemaker also calls a node standby while that is joining. */
-    if (kmr_xml_prop_is(node->mon, "pending", "true")) {
-        return "pending";
-    }
-    return kmr_xml_prop_is(node->mon, "standby", "true") ? "standby" : "online";
-}
 
 static void add_host(json_t *hosts, const struct kmr_ctl_facts *facts,
                      const char *name)
 {
     const struct kmr_ctl_node_facts *node = kmr_ctl_facts_node(facts, name);
-    json_auto_t *host = json_pack("{s:s, s:s, s:b, s:n, s:n}", "name", name,
-                                  "state", state_of(facts, node), "vote_only",
-                                  node->member.vote_only, "hardware", "loss");
+    json_auto_t *host =
+        json_pack("{s:s, s:s, s:b, s:n, s:n}", "name", name, "state",
+                  kmr_ctl_pacemaker_node_state(facts->cluster, name),
+                  "vote_only", node->member.vote_only, "hardware", "loss");
 
     if (!kmr_ctl_json_find(hosts, "name", name)) {
         kmr_ctl_json_insert_by_name(hosts, host);
@@ -199,13 +174,15 @@ static void suppose_shutdown(const struct kmr_info_status *status,
     }
 }
 
-void kmr_ctl_hosts_warn_of_shutdown(const char *node)
+void kmr_ctl_hosts_warn_of_shutdown(const struct kmr_ctl_cluster *present,
+                                    const char *node, struct kmr_ctl_plan *plan)
 {
-    /* This snapshot is its own, because the supposed shutdown changes it. */
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
     const char *votes = kmr_ctl_critical_nodes_query_votes();
 
-    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_FACTS_PARTS));
+    /* The supposed shutdown changes the status, so that is not shared. */
+    kmr_ctl_cluster_share(&cluster, present);
+    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_STATUS));
 
     const struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(&cluster);
     const struct kmr_info_status *status = cluster.status;
@@ -214,10 +191,12 @@ void kmr_ctl_hosts_warn_of_shutdown(const char *node)
         kmr_ctl_critical_nodes_quorum(facts, votes, off, NULL);
 
     if (quorum == KMR_CTL_QUORUM_LOST || quorum == KMR_CTL_QUORUM_FATAL) {
-        printf("WARNING: do not reboot %s or switch it off: the cluster would "
-               "lose its quorum, which can stop every guest. First bring "
-               "another node back.\n",
-               node);
+        kmr_ctl_plan_note(
+            plan,
+            "WARNING: do not reboot %s or switch it off: the cluster would "
+            "lose its quorum, which can stop every guest. First bring "
+            "another node back.",
+            node);
         return;
     }
     if (off) {
@@ -229,8 +208,10 @@ void kmr_ctl_hosts_warn_of_shutdown(const char *node)
     kmr_ctl_critical_nodes_mark(facts, votes, off);
     KMR_INFO_EACH(pair, status->pairs) {
         if (kmr_info_count(pair->critical_nodes) > 0) {
-            printf("WARNING: while %s is off, one more failure would stop %s\n",
-                   node, pair->name);
+            kmr_ctl_plan_note(
+                plan,
+                "WARNING: while %s is off, one more failure would stop %s",
+                node, pair->name);
         }
     }
 }

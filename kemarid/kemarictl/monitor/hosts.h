@@ -5,6 +5,7 @@
 /* Merges what kemarid, Pacemaker and Corosync know about each node. */
 
 #include "kemarictl/doctor/condition.h"
+#include "kemarictl/guard/plan.h"
 
 /*
  * Returns the `hosts` of the overview as a new array. `health` is kemarid's
@@ -17,8 +18,10 @@ json_t *kmr_ctl_hosts_list(const struct kmr_ctl_facts *facts,
 struct kmr_ctl_finding **kmr_ctl_hosts_diagnose(struct kmr_ctl_facts *facts,
                                                 const char *votes);
 
-/* Warns if a shutdown of `node` costs the quorum, or leaves a critical node. */
-void kmr_ctl_hosts_warn_of_shutdown(const char *node);
+/* Notes if a shutdown of `node` costs the quorum, or leaves a critical node. */
+void kmr_ctl_hosts_warn_of_shutdown(const struct kmr_ctl_cluster *present,
+                                    const char *node,
+                                    struct kmr_ctl_plan *plan);
 
 /* Appends words such as "2 of 3 nodes (missing: node1), ", if it has any. */
 void kmr_ctl_hosts_sum_up(const struct kmr_ctl_facts *facts, GString *text);

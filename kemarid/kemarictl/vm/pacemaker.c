@@ -22,6 +22,32 @@ const xmlNode *kmr_ctl_pacemaker_node(const struct kmr_ctl_cluster *cluster,
     return NULL;
 }
 
+/* kemarid's view counts, because it is newer than Pacemaker's. */
+const char *kmr_ctl_pacemaker_node_state(const struct kmr_ctl_cluster *cluster,
+                                         const char *name)
+{
+    const xmlNode *node = kmr_ctl_pacemaker_node(cluster, name);
+    auto member = KMR_INFO_FIND(cluster->status->members, name, name);
+
+    if (!member || !member->responsive) {
+        if (member ? member->corosync
+                   : kmr_xml_prop_is(node, "online", "true")) {
+            return "unreachable";
+        }
+        return kmr_xml_prop_is(node, "unclean", "true") ? "unclean" : "offline";
+    }
+    if (kmr_xml_prop_is(node, "maintenance", "true") ||
+        kmr_xml_find(cluster->mon,
+                     "summary/cluster_options[@maintenance-mode='true']")) {
+        return "maintenance";
+    }
+    /* Pacemaker also calls a node standby while that is joining. */
+    if (kmr_xml_prop_is(node, "pending", "true")) {
+        return "pending";
+    }
+    return kmr_xml_prop_is(node, "standby", "true") ? "standby" : "online";
+}
+
 bool kmr_ctl_pacemaker_is_down(const struct kmr_ctl_cluster *cluster,
                                const char *node)
 {

@@ -27,6 +27,10 @@ enum kmr_ctl_target {
 const xmlNode *kmr_ctl_pacemaker_node(const struct kmr_ctl_cluster *cluster,
                                       const char *name);
 
+/* Returns the overview's word for the state of a node, such as "online". */
+const char *kmr_ctl_pacemaker_node_state(const struct kmr_ctl_cluster *cluster,
+                                         const char *name);
+
 /* Returns true if Pacemaker is known to be stopped or stopping on `node`. */
 bool kmr_ctl_pacemaker_is_down(const struct kmr_ctl_cluster *cluster,
                                const char *node);

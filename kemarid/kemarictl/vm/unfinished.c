@@ -212,6 +212,22 @@ struct kmr_ctl_unfinished kmr_ctl_unfinished_of(const xmlNode *config,
     return found ? *found : (struct kmr_ctl_unfinished){};
 }
 
+struct kmr_ctl_unfinished kmr_ctl_unfinished_on(const xmlNode *config,
+                                                const char *node)
+{
+    g_autoptr(GHashTable) all = read_all(config);
+    g_autoptr(GList) entries = g_hash_table_get_values(all);
+
+    for (const GList *entry = entries; entry; entry = entry->next) {
+        const struct kmr_ctl_unfinished *found = entry->data;
+
+        if (!found->node[0] || g_str_equal(found->node, node)) {
+            return *found;
+        }
+    }
+    return (struct kmr_ctl_unfinished){};
+}
+
 char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished)
 {
     const char *node = unfinished->node[0] ? unfinished->node : "a host";

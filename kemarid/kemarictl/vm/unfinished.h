@@ -58,6 +58,10 @@ struct kmr_ctl_unfinished {
 struct kmr_ctl_unfinished kmr_ctl_unfinished_of(const xmlNode *config,
                                                 const char *vm);
 
+/* Returns one that was begun on `node` or on an unknown one, or the kind 0. */
+struct kmr_ctl_unfinished kmr_ctl_unfinished_on(const xmlNode *config,
+                                                const char *node);
+
 /*
  * Returns those of all VMs as a new array (docs/interfaces.md), or NULL for NULL.
  * Before it calls one interrupted, it looks at the live CIB again.

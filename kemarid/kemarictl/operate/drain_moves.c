@@ -1,0 +1,181 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Requests and follows the moves of a drain (vm/move.h). See drain.h. */
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+
+#include "common/clock.h"
+#include "kemarictl/operate/drain.h"
+#include "kemarictl/util/interrupt.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/drained.h"
+#include "kemarictl/vm/move.h"
+
+#define STALL_MS 300000u
+#define OBSTACLE_MS 5000u /* A shorter one, as from a restart, is ignored. */
+
+/* A VM that has yet to leave the node. */
+struct move {
+    struct kmr_ctl_wait line; /* It only prints each new progress. */
+    uint64_t unhindered_ms;   /* when its spare last had no obstacle */
+};
+
+/* Each VM gets the request, so that no spare starts or stays on the node. */
+static void request_moves(const struct kmr_ctl_operation *op, bool cancel)
+{
+    const struct kmr_ctl_drain *drain = op->state;
+    struct kmr_move_request request = { .cancel = cancel };
+
+    g_strlcpy(request.from, drain->node, sizeof(request.from));
+    KMR_INFO_EACH(pair, op->vm.cluster.status->pairs) {
+        QUIETLY(kmr_ctl_move_request(pair->name, &request));
+    }
+}
+
+void kmr_ctl_drain_renew_moves(struct kmr_ctl_operation *op)
+{
+    struct kmr_ctl_drain *drain = op->state;
+
+    if (kmr_now_ms() >= drain->renewed_ms + KMR_CTL_MOVE_RENEW_MS) {
+        drain->renewed_ms = kmr_now_ms();
+        request_moves(op, false);
+    }
+}
+
+void kmr_ctl_drain_cancel_moves(struct kmr_ctl_operation *op)
+{
+    request_moves(op, true);
+}
+
+void kmr_ctl_drain_obey_cancel(void *op)
+{
+    const struct kmr_ctl_drain *drain = ((struct kmr_ctl_operation *)op)->state;
+
+    if (kmr_ctl_drained_is_canceled(drain->node)) {
+        printf("Canceled by: kemarictl drain %s --cancel\n", drain->node);
+        raise(SIGTERM);
+    }
+}
+
+/* Renews the requests, or cancels them before a signal ends the command. */
+static void keep_moving(void *data)
+{
+    struct kmr_ctl_operation *op = data;
+    const struct kmr_ctl_drain *drain = op->state;
+
+    kmr_ctl_drain_obey_cancel(op);
+    if (!kmr_ctl_interrupt_is_pending()) {
+        kmr_ctl_drain_renew_moves(op);
+        return;
+    }
+    kmr_ctl_drain_cancel_moves(op);
+    printf("Interrupted: %s stays in service\n", drain->node);
+    kmr_ctl_interrupt_hold(false);
+}
+
+/* Prints the progress, and returns false once the move has ended. */
+static bool goes_on(const struct kmr_info_pair *pair, const char *node,
+                    struct move *move)
+{
+    if (kmr_ctl_pair_status_is(pair, "stopped")) {
+        printf("%s has stopped\n", pair->name);
+        return false;
+    }
+    if (kmr_ctl_pair_status_is_fresh(pair, "protected") &&
+        !kmr_ctl_drain_uses(pair, node)) {
+        printf("%s is protected on %s and %s\n", pair->name, pair->primary.node,
+               pair->standby.node);
+        return false;
+    }
+    g_autofree char *progress = kmr_ctl_move_progress(pair);
+
+    kmr_ctl_wait_progress(&move->line, "%s: %s", pair->name, progress);
+    return true;
+}
+
+/* Returns true once a protected VM's spare has had an obstacle for a while. */
+static bool is_stuck(const struct kmr_info_pair *pair, struct move *move)
+{
+    if (move->unhindered_ms == 0 ||
+        g_str_equal(pair->spare_plan.obstacle, "none")) {
+        move->unhindered_ms = kmr_now_ms();
+    }
+    return kmr_ctl_pair_status_is_fresh(pair, "protected") &&
+           kmr_now_ms() >= move->unhindered_ms + OBSTACLE_MS;
+}
+
+/* Keeps the VM in `moves` until it is protected elsewhere, or is given up. */
+static kmr_err follow(struct kmr_ctl_operation *op,
+                      const struct kmr_info_pair *pair, GHashTable *moves,
+                      struct kmr_ctl_wait *wait)
+{
+    const struct kmr_ctl_drain *drain = op->state;
+    struct move *move = g_hash_table_lookup(moves, pair->name);
+
+    if (!move) {
+        if (!kmr_ctl_drain_uses(pair, drain->node) ||
+            kmr_ctl_plan_find(&op->plan, KMR_CTL_RISK, pair->name)) {
+            return 0;
+        }
+        move = g_new0(struct move, 1);
+        g_hash_table_insert(moves, g_strdup(pair->name), move);
+    }
+    if (goes_on(pair, drain->node, move)) {
+        KMR_CTL_PLAN_AUTO struct kmr_ctl_plan risk = {};
+
+        if (!is_stuck(pair, move)) {
+            return 0;
+        }
+        kmr_ctl_drain_plan_exposure(pair, drain->node, &risk);
+        TRY(kmr_ctl_operation_amend(op, &risk));
+    }
+    g_hash_table_remove(moves, pair->name);
+    kmr_ctl_wait_restart(wait);
+    return 0;
+}
+
+/* The one line of progress is the first VM's. */
+static void show_copy(const struct kmr_info_status *status, GHashTable *moves)
+{
+    KMR_INFO_EACH(pair, status->pairs) {
+        if (g_hash_table_contains(moves, pair->name) &&
+            kmr_ctl_move_show_copy(pair)) {
+            return;
+        }
+    }
+}
+
+kmr_err kmr_ctl_drain_move_vms(struct kmr_ctl_operation *op)
+{
+    const struct kmr_ctl_drain *drain = op->state;
+    struct kmr_ctl_cluster *cluster = &op->vm.cluster;
+    struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS };
+    g_autoptr(GHashTable) moves =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, g_free);
+
+    /* The moves go on during a question, so a late answer costs no copy. */
+    op->idle = keep_moving;
+    while (kmr_ctl_wait_next(&wait)) {
+        KMR_CTL_SCRATCH_SCOPE;
+
+        QUIETLY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_STATUS));
+        bool is_certain = cluster->status->quorate;
+
+        KMR_INFO_EACH(pair, cluster->status->pairs) {
+            if (kmr_ctl_pair_status_is_copying(pair)) {
+                kmr_ctl_wait_restart(&wait);
+            }
+            TRY(follow(op, pair, moves, &wait));
+            is_certain &= !pair->stale && !kmr_ctl_drain_is_unsettled(pair);
+        }
+        show_copy(cluster->status, moves);
+        keep_moving(op);
+        if (is_certain && g_hash_table_size(moves) == 0) {
+            return 0;
+        }
+    }
+    return kmr_ctl_fail(-ETIMEDOUT,
+                        "%s stays in service, because its VMs make no "
+                        "progress; see kemarictl status",
+                        drain->node);
+}
