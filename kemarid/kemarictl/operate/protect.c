@@ -7,16 +7,15 @@
 #include <stdio.h>
 
 #include "core/suspension.h"
-#include "hypervisor/xmltree.h"
 #include "kemarictl/run/operation.h"
-#include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/boot_time.h"
+#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/placeholder.h"
 #include "kemarictl/vm/protection.h"
-#include "kemarictl/util/scratch.h"
 
 #define PIN_ID KMR_CTL_UNFINISHED_PROTECT_PIN "%s"
 #define PROMOTE_TIMEOUT_MS 180000u
@@ -27,29 +26,32 @@ static bool was_interrupted(const struct kmr_ctl_vm *vm)
            KMR_CTL_UNFINISHED_PROTECT;
 }
 
+static kmr_err put_into_clone(xmlNode *config, const void *data)
+{
+    const struct kmr_ctl_vm *vm = data;
+
+    return kmr_ctl_vm_resource_make_promotable(config, vm->name,
+                                               vm->resource.id);
+}
+
 static kmr_err check_promotable(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
-    if ((err = kmr_ctl_operation_lock(op)) ||
-        (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE)) ||
-        (vm->resource.clone[0] && !op->resuming)) {
-        return err;
+    TRY(kmr_ctl_operation_lock(op));
+    TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE));
+    if (vm->resource.clone[0] && !op->resuming) {
+        return 0;
     }
     if (vm->unfinished.kind && !op->resuming) {
         return kmr_ctl_operation_refuse(op);
     }
-    if (!vm->resource.clone[0]) {
-        xmlNode *config;
-
-        TRY(kmr_ctl_cluster_edit(&vm->cluster, &config));
-        TRY(kmr_ctl_vm_resource_make_promotable(config, vm->name,
-                                                vm->resource.id));
-    }
-    printf("Plan: %s becomes the promotable clone %s-clone.\n", vm->name,
-           vm->resource.id);
-    *(bool *)op->state = true;
+    kmr_ctl_plan_summarize(&op->plan,
+                           "%s becomes the promotable clone %s-clone.",
+                           vm->name, vm->resource.id);
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_CONFIGURE, .vm = vm->name, .live = true,
+                 .edit = vm->resource.clone[0] ? NULL : put_into_clone,
+                 .data = vm);
     return 0;
 }
 
@@ -57,9 +59,8 @@ static kmr_err check_promotable(struct kmr_ctl_operation *op)
 static kmr_err start_placeholder(struct kmr_ctl_vm *vm)
 {
     xmlNode *config;
-    g_autofree char *pin = g_strdup_printf(PIN_ID, vm->name);
-    g_autofree char *placeholder =
-        g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm->name);
+    const char *pin = kmr_ctl_text(PIN_ID, vm->name);
+    const char *placeholder = kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID, vm->name);
 
     TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_GUEST));
     TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
@@ -74,9 +75,7 @@ static kmr_err start_placeholder(struct kmr_ctl_vm *vm)
 static kmr_err end_placeholder(struct kmr_ctl_vm *vm)
 {
     xmlNode *config;
-    g_autofree char *clone = g_strconcat(vm->resource.id, "-clone", NULL);
-    g_autofree char *pin =
-        g_strdup_printf("constraints/*[@id='" PIN_ID "']", vm->name);
+    const char *clone = kmr_ctl_text("%s-clone", vm->resource.id);
 
     /*
      * The running monitor has the primitive's options, so only a probe tells
@@ -88,7 +87,7 @@ static kmr_err end_placeholder(struct kmr_ctl_vm *vm)
         QUIETLY(kmr_ctl_vm_await_resource(vm, true, PROMOTE_TIMEOUT_MS));
     }
     TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
-    kmr_xml_drop_all(config, pin);
+    TRY(kmr_ctl_cib_remove(config, kmr_ctl_text(PIN_ID, vm->name)));
     kmr_ctl_placeholder_end(config, vm->name, clone);
     return kmr_ctl_cluster_commit(&vm->cluster, config);
 }
@@ -108,9 +107,7 @@ static kmr_err make_promotable(struct kmr_ctl_vm *vm)
         TRY(start_placeholder(vm));
     }
     if (!vm->resource.clone[0]) {
-        TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster,
-                                   kmr_ctl_vm_resource_make_promotable,
-                                   vm->name, vm->resource.id));
+        TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, put_into_clone, vm));
     }
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_boot_time_allow, vm->name,
                                NULL, false));
@@ -120,27 +117,23 @@ static kmr_err make_promotable(struct kmr_ctl_vm *vm)
 
 static kmr_err check_protect(struct kmr_ctl_operation *op)
 {
-    if (op->vm.suspended_s == 0) {
-        int err = op->vm.is_protected
-                      ? 0
-                      : kmr_ctl_protection_check_resource(&op->vm);
+    struct kmr_ctl_vm *vm = &op->vm;
 
-        if (err != -ENOTSUP && !was_interrupted(&op->vm)) {
-            return err;
-        }
-        return check_promotable(op);
+    if (vm->suspended_s != 0) {
+        kmr_ctl_plan_summarize(&op->plan, "the suspension of %s ends.",
+                               vm->name);
+        /* It may belong to a command that is changing the VM. */
+        return kmr_ctl_operation_lock(op);
     }
-    printf("Plan: the suspension of %s ends.\n", op->vm.name);
-    /* It may belong to a command that is changing the VM. */
-    return kmr_ctl_operation_lock(op);
+    int err = vm->is_protected ? 0 : kmr_ctl_protection_check_resource(vm);
+
+    return err == -ENOTSUP || was_interrupted(vm) ? check_promotable(op) : err;
 }
 
 static kmr_err protect(struct kmr_ctl_operation *op)
 {
-    const bool *needs_clone = op->state;
-
     op->await_protection = true;
-    if (*needs_clone) {
+    if (kmr_ctl_plan_find(&op->plan, KMR_CTL_CONFIGURE, NULL)) {
         return make_promotable(&op->vm);
     }
     if (op->vm.suspended_s != 0) {
@@ -164,7 +157,7 @@ KMR_CTL_COMMAND(protect) = {
     .lock = KMR_CTL_LOCK_NONE,
     .finishes = KMR_CTL_UNFINISHED_PROTECT,
     .tolerates = KMR_CTL_UNFINISHED_ANY,
-    .state_size = sizeof(bool),
+    .declares = true,
     .check = check_protect,
     .run = protect,
 };
@@ -204,22 +197,20 @@ static kmr_err parse_duration(struct kmr_ctl_operation *op)
 
 static kmr_err check_unprotect(struct kmr_ctl_operation *op)
 {
-    printf("Plan: %s runs without a standby, and crashes if %s fails.\n",
-           op->vm.name, op->vm.primary);
+    kmr_ctl_plan_summarize(
+        &op->plan, "%s runs without a standby, and crashes if %s fails.",
+        op->vm.name, op->vm.primary);
     return 0;
 }
 
 static kmr_err unprotect(struct kmr_ctl_operation *op)
 {
     const unsigned *seconds = op->state;
-    int err = kmr_ctl_protection_suspend(&op->vm, *seconds);
 
-    if (!err) {
-        printf("%s is unprotected for %s, or until: kemarictl protect %s\n",
-               op->vm.name, kmr_ctl_command_value(op->args, "--for"),
-               op->vm.name);
-    }
-    return err;
+    TRY(kmr_ctl_protection_suspend(&op->vm, *seconds));
+    printf("%s is unprotected for %s, or until: kemarictl protect %s\n",
+           op->vm.name, kmr_ctl_command_value(op->args, "--for"), op->vm.name);
+    return 0;
 }
 
 static const struct kmr_ctl_option unprotect_options[] = {
@@ -234,6 +225,7 @@ KMR_CTL_COMMAND(unprotect) = {
     .group = KMR_CTL_GROUP_OPERATION,
     .summary = "Let a VM run without a standby for a limited time",
     .needs = KMR_CTL_NEEDS_GUEST,
+    .declares = true,
     .state_size = sizeof(unsigned),
     .parse = parse_duration,
     .check = check_unprotect,
@@ -243,16 +235,16 @@ KMR_CTL_COMMAND(unprotect) = {
 static kmr_err resync(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_vm_ask_primary(vm, "resync");
 
-    if (!err && vm->is_protected) {
+    TRY(kmr_ctl_vm_ask_primary(vm, "resync"));
+    if (vm->is_protected) {
         printf("%s is protected already\n", vm->name);
-    } else if (!err) {
+    } else {
         printf("%s no longer waits for a retry; to follow its standby, run: "
                "kemarictl protect %s\n",
                vm->name, vm->name);
     }
-    return err;
+    return 0;
 }
 
 KMR_CTL_COMMAND(resync) = {
@@ -263,5 +255,6 @@ KMR_CTL_COMMAND(resync) = {
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
     .needs = KMR_CTL_NEEDS_GUEST,
+    .declares = true,
     .run = resync,
 };

@@ -1,279 +1,278 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Implements `kemarictl rebalance`. kemarid plans the moves (core/rebalance.h).
- * The command makes the first one, waits until that VM is protected again, and
- * asks for a new plan. So it can be interrupted at any time.
+ * Implements `kemarictl rebalance`. kemarid proposes the moves
+ * (core/rebalance.h). The command makes the first one, waits until that VM is
+ * protected again, and asks again. So it can be interrupted at any time.
  *
  * kemarid knows no constraints. The VMs that one binds are left out of its
- * plan, and their standbys go where Pacemaker could promote them.
+ * proposal, and their standbys go where Pacemaker could promote them.
  */
 #include <errno.h>
-#include <stdio.h>
 
-#include <glib.h>
-
+#include "kemarictl/guard/judge.h"
 #include "kemarictl/operate/standby_places.h"
 #include "kemarictl/run/operation.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/move.h"
-#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
+#include "kemarictl/vm/task.h"
 
-struct rebalance {
-    json_t *bound;   /* the names of the VMs that kemarid must not move */
-    json_t *aligned; /* the remaining moves that the constraints call for */
-};
+#define LOAD(X, OPTIONAL) \
+    X(node, TEXT)         \
+    X(room, TEXT)         \
+    X(guests, INT)        \
+    X(pairs, INT)         \
+    X(used_mib, INT)      \
+    X(memory_mib, INT)
+KMR_INFO_TYPE(load, LOAD);
 
-/* Replaces `*plan`. */
-static kmr_err refresh_plan(const struct rebalance *state, json_t **plan)
+#define PROPOSAL(X, OPTIONAL) \
+    X(nodes, LIST(load))      \
+    X(moves, LIST(move))
+KMR_INFO_TYPE(proposal, PROPOSAL);
+
+/* ---- The proposal ---- */
+
+/* The moves that the constraints call for come before kemarid's. */
+static kmr_err propose(const struct kmr_ctl_standby_places *places,
+                       struct kmr_info_proposal *ret_proposal)
 {
-    g_autoptr(GString) bound = g_string_new("bound=");
-    json_t *item;
-    size_t i;
-    int err;
+    const char *bound = "bound=";
+    struct kmr_info_move **moves = NULL;
+    json_t *reply = NULL;
 
-    json_array_foreach(state->bound, i, item) {
-        g_string_append_printf(bound, " %s", json_string_value(item));
+    KMR_INFO_EACH(vm, places->bound) {
+        bound = kmr_ctl_text("%s %s", bound, vm);
     }
-    g_clear_pointer(plan, json_decref);
-    err = kmr_ctl_client_call(KMR_ARGV("rebalance", bound->str),
-                              KMR_CTL_CLIENT_WAIT_MS, plan);
-    json_array_foreach(state->aligned, i, item) {
-        json_array_insert(json_object_get(*plan, "moves"), i, item);
+    int err = kmr_ctl_client_call(KMR_ARGV("rebalance", bound),
+                                  KMR_CTL_CLIENT_WAIT_MS, &reply);
+
+    TRY(kmr_ctl_error_prefix(err, "cannot rebalance: "));
+    *ret_proposal =
+        kmr_info_proposal_read(kmr_ctl_task_pool(), kmr_ctl_keep_json(reply));
+    KMR_INFO_EACH(move, places->moves) {
+        KMR_CTL_APPEND(moves, move);
     }
-    return kmr_ctl_error_prefix(err, "cannot rebalance: ");
+    KMR_INFO_EACH(move, ret_proposal->moves) {
+        KMR_CTL_APPEND(moves, move);
+    }
+    ret_proposal->moves = moves;
+    return 0;
+}
+
+static bool is_handover(const struct kmr_info_move *move)
+{
+    return g_str_equal(move->role, "primary");
 }
 
 /* Leaves out the first VM whose handover is refused. Returns false if none. */
-static bool bind_refused(struct rebalance *state, const json_t *plan)
+static bool bind_refused(const struct kmr_ctl_cluster *cluster,
+                         struct kmr_info_move **moves,
+                         struct kmr_ctl_standby_places *places,
+                         struct kmr_ctl_plan *notes)
 {
-    const json_t *move;
-    size_t i;
-
-    json_array_foreach(json_object_get(plan, "moves"), i, move) {
-        json_t *vm = json_object_get(move, "vm");
+    KMR_INFO_EACH(move, moves) {
+        KMR_CTL_PLAN_AUTO struct kmr_ctl_plan handover = {};
         g_autofree char *refusal = NULL;
 
-        if (kmr_ctl_json_is(move, "role", "primary") &&
-            !kmr_ctl_json_contains(state->bound, vm) &&
-            CATCH(&refusal, kmr_ctl_consequences_check_handover(
-                                json_string_value(vm))) != 0) {
-            puts(refusal);
-            json_array_append(state->bound, vm);
+        KMR_CTL_PLAN(&handover, KMR_CTL_MOVE, .vm = move->vm);
+        if (is_handover(move) && !kmr_info_contains(places->bound, move->vm) &&
+            CATCH(&refusal,
+                  kmr_ctl_judge_plan(cluster, &handover, false, NULL))) {
+            kmr_ctl_plan_note(notes, "%s", refusal);
+            KMR_CTL_APPEND(places->bound, move->vm);
             return true;
         }
     }
     return false;
 }
 
-static void clear(void *data)
+/* Finds the `places` anew, and notes why the guard keeps a guest in its own. */
+static kmr_err survey(struct kmr_ctl_standby_places *places,
+                      struct kmr_ctl_plan *notes,
+                      struct kmr_info_proposal *ret_proposal)
 {
-    struct rebalance *state = data;
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
 
-    g_clear_pointer(&state->bound, json_decref);
-    g_clear_pointer(&state->aligned, json_decref);
-}
-
-/* Fills `state` from the constraints and the present places of the QEMUs. */
-static kmr_err apply_constraints(struct rebalance *state, json_t **plan)
-{
-    int err;
-
-    clear(state);
-    state->bound = json_array();
-    state->aligned = json_array();
-    struct kmr_ctl_standby_places places;
-
-    TRY(kmr_ctl_error_prefix(kmr_ctl_standby_places_find(&places),
+    QUIETLY(kmr_ctl_cluster_load(&cluster,
+                                 KMR_CTL_CLUSTER_CIB | KMR_CTL_CLUSTER_STATUS));
+    TRY(kmr_ctl_error_prefix(kmr_ctl_standby_places_find(&cluster, places),
                              "cannot rebalance: "));
-    KMR_INFO_EACH(vm, places.bound) {
-        json_array_append_new(state->bound, json_string(vm));
-    }
-    KMR_INFO_EACH(move, places.moves) {
-        json_array_append_new(state->aligned,
-                              json_pack("{s:s, s:s, s:s, s:s}", "vm", move->vm,
-                                        "role", "standby", "from", move->from,
-                                        "to", move->to));
-    }
     do {
-        err = refresh_plan(state, plan);
-    } while (!err && bind_refused(state, *plan));
-    return err;
+        TRY(propose(places, ret_proposal));
+    } while (bind_refused(&cluster, ret_proposal->moves, places, notes));
+    return 0;
 }
 
-static void print_nodes(const json_t *plan)
+static const char *describe(const char *verb, const struct kmr_info_move *move)
 {
-    const json_t *node;
-    size_t i;
+    const char *text = kmr_ctl_text("%s the %s of %s from %s to %s", verb,
+                                    move->role, move->vm, move->from, move->to);
 
-    printf("%-16s %6s %8s %9s %9s  %s\n", "NODE", "GUESTS", "STANDBYS",
-           "USED/MiB", "LIMIT/MiB", "ROOM");
-    json_array_foreach(json_object_get(plan, "nodes"), i, node) {
-        long long guests = kmr_ctl_json_int(node, "guests");
-        const char *room = kmr_ctl_json_str(node, "room");
+    if (move->disk_mib == 0) {
+        return text;
+    }
+    return kmr_ctl_text("%s, with a copy of up to %lld MiB", text,
+                        move->disk_mib);
+}
 
-        printf("%-16s %6lld %8lld %9lld %9lld  %s\n",
-               kmr_ctl_json_str(node, "node"), guests,
-               kmr_ctl_json_int(node, "pairs") - guests,
-               kmr_ctl_json_int(node, "used_mib"),
-               kmr_ctl_json_int(node, "memory_mib"), *room ? room : "-");
+static void note_proposal(const struct kmr_info_proposal *proposal,
+                          struct kmr_ctl_plan *notes)
+{
+    kmr_ctl_plan_note(notes, "%-16s %6s %8s %9s %9s  %s", "NODE", "GUESTS",
+                      "STANDBYS", "USED/MiB", "LIMIT/MiB", "ROOM");
+    KMR_INFO_EACH(load, proposal->nodes) {
+        kmr_ctl_plan_note(notes, "%-16s %6lld %8lld %9lld %9lld  %s",
+                          load->node, load->guests, load->pairs - load->guests,
+                          load->used_mib, load->memory_mib,
+                          *load->room ? load->room : "-");
+    }
+    KMR_INFO_EACH(move, proposal->moves) {
+        kmr_ctl_plan_note(notes, "%s", describe("Would move", move));
+    }
+    if (!proposal->moves) {
+        kmr_ctl_plan_note(notes, "No further move would improve the balance");
     }
 }
 
-static void print_move(const char *verb, const json_t *move)
+/* A real run declares each move when its turn has come. */
+static kmr_err check(struct kmr_ctl_operation *op)
 {
-    printf("%s the %s of %s from %s to %s", verb,
-           kmr_ctl_json_str(move, "role"), kmr_ctl_json_str(move, "vm"),
-           kmr_ctl_json_str(move, "from"), kmr_ctl_json_str(move, "to"));
-    if (kmr_ctl_json_int(move, "disk_mib") > 0) {
-        printf(", with a copy of up to %lld MiB",
-               kmr_ctl_json_int(move, "disk_mib"));
+    struct kmr_info_proposal proposal;
+
+    TRY(survey(op->state, &op->plan, &proposal));
+    if (op->dry_run) {
+        note_proposal(&proposal, &op->plan);
     }
-    putchar('\n');
+    return 0;
 }
 
-/* Returns true if the moving QEMU is on the node `end`: "from" or "to". */
-static bool is_at(const struct kmr_info_pair *pair, const json_t *move,
-                  const char *end)
+/* ---- The moves ---- */
+
+/* Returns true if the moving QEMU is on `node`. */
+static bool is_on(const struct kmr_ctl_vm *vm, const struct kmr_info_move *move,
+                  const char *node)
 {
-    return kmr_ctl_json_is(move, end,
-                           kmr_ctl_json_is(move, "role", "primary")
-                               ? pair->primary.node
-                               : pair->standby.node);
+    return g_str_equal(is_handover(move) ? vm->primary : vm->standby, node);
 }
 
-/* Returns once the VM is protected in its new place. */
-static kmr_err make_move(struct kmr_ctl_vm *vm, const json_t *move)
+/* Returns once the VM is protected again. */
+static kmr_err carry_out(struct kmr_ctl_vm *vm,
+                         const struct kmr_info_move *move)
 {
     long long generation = vm->generation;
-    int err;
 
+    if (!is_handover(move)) {
+        return kmr_ctl_move_replace(vm, KMR_CTL_STANDBY, move->to);
+    }
+    /* A handover only swaps the roles, so both nodes have the data already. */
+    TRY(kmr_ctl_vm_move(vm, "handover"));
+    return kmr_ctl_protection_wait_replaced(vm, generation);
+}
+
+/* `made` is the set of the moves so far. */
+static kmr_err make_move(struct kmr_ctl_operation *op, GHashTable *made,
+                         const struct kmr_info_move *move)
+{
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan step = {};
+    struct kmr_ctl_vm *vm = &op->vm;
+
+    /* It was undone, as by a constraint, and repeating it would never end. */
+    if (!g_hash_table_add(made, g_strjoin(" ", move->vm, move->role, move->to,
+                                          NULL))) {
+        return kmr_ctl_fail(-ELOOP,
+                            "%s has moved back; see kemarictl events %s",
+                            vm->name, vm->name);
+    }
     /* A handover has no direction, and would move the guest back. */
-    if (!is_at(vm->pair, move, "from")) {
+    if (!is_on(vm, move, move->from)) {
         return kmr_ctl_fail(
             -EAGAIN, "%s is not moved: its status has changed; try again",
             vm->name);
     }
-    print_move("Moving", move);
-    /* A handover only swaps the roles, so both nodes have the data already. */
-    if (!kmr_ctl_json_is(move, "role", "primary")) {
-        err = kmr_ctl_move_replace(vm, KMR_CTL_STANDBY,
-                                   kmr_ctl_json_str(move, "to"));
-    } else if (!(err = kmr_ctl_vm_move(vm, "handover"))) {
-        err = kmr_ctl_protection_wait_replaced(vm, generation);
-    }
-    err = kmr_ctl_error_prefix(err, "the move of %s has failed: ", vm->name);
-    if (!err && !is_at(vm->pair, move, "to")) {
+    KMR_CTL_PLAN(&step, is_handover(move) ? KMR_CTL_MOVE : KMR_CTL_NOTE,
+                 .vm = vm->name, .text = describe("Moving", move));
+    TRY(kmr_ctl_operation_amend(op, &step));
+    TRY(kmr_ctl_error_prefix(carry_out(vm, move),
+                             "the move of %s has failed: ", vm->name));
+    if (!is_on(vm, move, move->to)) {
         return kmr_ctl_fail(
             -EIO, "%s has not moved as planned; see kemarid's log on %s",
             vm->name, vm->primary);
     }
-    return err;
+    return 0;
 }
 
-/*
- * Adds a move to the set `made`. A move that comes up again was undone, as by a
- * constraint in Pacemaker, and repeating it would never end.
- */
-static kmr_err note_move(GHashTable *made, const char *vm, const json_t *move)
+/* Locks `op->vm`, and makes the first move if that is still one of this VM. */
+static kmr_err lock_and_move(struct kmr_ctl_operation *op, GHashTable *made)
 {
-    char *key = g_strjoin(" ", vm, kmr_ctl_json_str(move, "role"),
-                          kmr_ctl_json_str(move, "to"), NULL);
+    struct kmr_ctl_standby_places *places = op->state;
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan notes = {};
+    struct kmr_info_proposal proposal;
 
-    return g_hash_table_add(made, key)
-               ? 0
-               : kmr_ctl_fail(-ELOOP,
-                              "%s has moved back; see kemarictl events %s", vm,
-                              vm);
+    TRY(kmr_ctl_operation_lock(op));
+    TRY(propose(places, &proposal));
+    const struct kmr_info_move *move = proposal.moves ? *proposal.moves : NULL;
+
+    if (!move || move->must_wait || !g_str_equal(move->vm, op->vm.name)) {
+        return 0;
+    }
+    if (kmr_info_count(places->moves) == 0) {
+        return make_move(op, made, move);
+    }
+    if (is_on(&op->vm, move, move->from)) {
+        places->moves++;
+        return make_move(op, made, move);
+    }
+    /* Pacemaker obeys a new constraint, too, and has moved the VM. */
+    TRY(kmr_ctl_protection_wait(&op->vm));
+    TRY(survey(places, &notes, &proposal));
+    return kmr_ctl_operation_amend(op, &notes);
 }
 
-static json_t *first_move(const json_t *plan)
+/* The VM keeps its standby here. In kemarid's queue, it would have none. */
+static kmr_err await_turn(const struct kmr_ctl_standby_places *places)
 {
-    return json_array_get(json_object_get(plan, "moves"), 0);
-}
+    struct kmr_ctl_wait wait = {};
 
-/* Makes `move`, if it is still the first one once its VM is locked. */
-static kmr_err lock_and_move(struct kmr_ctl_operation *op, GHashTable *made,
-                             const json_t *move)
-{
-    struct rebalance *state = op->state;
-    json_auto_t *plan = NULL;
-    int err;
+    while (kmr_ctl_wait_next(&wait)) {
+        KMR_CTL_SCRATCH_SCOPE;
+        struct kmr_info_proposal proposal;
 
-    op->vm.name = kmr_ctl_json_str(move, "vm");
-    if (!(err = kmr_ctl_operation_lock(op)) &&
-        !(err = refresh_plan(state, &plan)) &&
-        json_equal(move, first_move(plan))) {
-        if (json_array_size(state->aligned) > 0 &&
-            !is_at(op->vm.pair, move, "from")) {
-            /* Pacemaker obeys a new constraint, too, and has moved the VM. */
-            err = kmr_ctl_protection_wait(&op->vm);
-            err = err ? err : apply_constraints(state, &plan);
-        } else if (!(err = note_move(made, op->vm.name, move))) {
-            err = make_move(&op->vm, move);
-            json_array_remove(state->aligned, 0);
+        TRY(propose(places, &proposal));
+        if (!proposal.moves || !proposal.moves[0]->must_wait) {
+            break;
         }
+        kmr_ctl_wait_progress(&wait,
+                              "Waiting for the synchronizations of other VMs");
     }
-    kmr_ctl_operation_unlock(op);
-    op->vm.name = NULL;
-    return err;
-}
-
-static void print_plan(const json_t *plan)
-{
-    const json_t *move;
-    size_t i;
-
-    print_nodes(plan);
-    json_array_foreach(json_object_get(plan, "moves"), i, move) {
-        print_move("Would move", move);
-    }
-    if (i == 0) {
-        puts("No further move would improve the balance");
-    }
-}
-
-/* A real run plans again after each move. */
-static kmr_err check(struct kmr_ctl_operation *op)
-{
-    json_auto_t *plan = NULL;
-    int err = apply_constraints(op->state, &plan);
-
-    if (!err && op->dry_run) {
-        print_plan(plan);
-    }
-    return err;
+    return 0;
 }
 
 static kmr_err rebalance(struct kmr_ctl_operation *op)
 {
     g_autoptr(GHashTable) made =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
-    struct kmr_ctl_wait wait = { 0 };
-    json_auto_t *plan = NULL;
-    int err = 0;
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan result = {};
+    struct kmr_ctl_wait wait = {};
+    struct kmr_info_proposal proposal = {};
 
-    while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = refresh_plan(op->state, &plan)) && first_move(plan)) {
-        /*
-         * The VM keeps its standby here. In kemarid's queue, it would have
-         * none.
-         */
-        if (kmr_ctl_json_bool(first_move(plan), "must_wait")) {
-            kmr_ctl_wait_progress(
-                &wait, "Waiting for the synchronizations of other VMs");
-        } else {
-            err = lock_and_move(op, made, first_move(plan));
+    while (kmr_ctl_wait_next(&wait)) {
+        TRY(await_turn(op->state));
+        TRY(propose(op->state, &proposal));
+        if (!proposal.moves) {
+            break;
         }
+        op->vm.name = proposal.moves[0]->vm;
+        int err = lock_and_move(op, made);
+
+        kmr_ctl_operation_unlock(op);
+        op->vm.name = NULL;
+        TRY(err);
     }
-    if (!err) {
-        print_plan(plan);
-    }
-    return err;
+    note_proposal(&proposal, &result);
+    return kmr_ctl_operation_amend(op, &result);
 }
 
 KMR_CTL_COMMAND(rebalance) = {
@@ -282,8 +281,8 @@ KMR_CTL_COMMAND(rebalance) = {
     .summary = "Spread the guests and standbys evenly over the nodes",
     .unprivileged = true,
     .moves_guests = true,
-    .state_size = sizeof(struct rebalance),
+    .declares = true,
+    .state_size = sizeof(struct kmr_ctl_standby_places),
     .check = check,
     .run = rebalance,
-    .clear = clear,
 };

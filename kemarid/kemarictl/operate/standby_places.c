@@ -43,8 +43,9 @@ static kmr_err prepare_for(struct kmr_ctl_cluster *cluster,
         }
         struct kmr_info_pair *pair =
             KMR_INFO_FIND(cluster->status->pairs, name, upset->pair->name);
-        struct kmr_ctl_standby_move move = {
+        struct kmr_info_move move = {
             .vm = kmr_ctl_text("%s", pair->name),
+            .role = "standby",
             .from = kmr_ctl_text("%s", pair->standby.node),
             .to = upset->standby_node,
         };
@@ -55,25 +56,28 @@ static kmr_err prepare_for(struct kmr_ctl_cluster *cluster,
     return 0;
 }
 
-kmr_err kmr_ctl_standby_places_find(struct kmr_ctl_standby_places *ret_places)
+kmr_err kmr_ctl_standby_places_find(const struct kmr_ctl_cluster *cluster,
+                                    struct kmr_ctl_standby_places *ret_places)
 {
-    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster supposed = {};
     struct kmr_ctl_standby_places places = {};
     const struct kmr_ctl_effect nothing = { .kind = KMR_CTL_NOTE };
 
-    TRY(kmr_ctl_cluster_load(&cluster,
-                             KMR_CTL_CLUSTER_CIB | KMR_CTL_CLUSTER_STATUS));
-    TRY(prepare_for(&cluster, nothing, &places));
-    KMR_INFO_EACH(pair, cluster.status->pairs) {
+    TRY(kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_CIB));
+    /* The supposed moves change the status, so that is not shared. */
+    kmr_ctl_cluster_share(&supposed, cluster);
+    TRY(kmr_ctl_cluster_load(&supposed, KMR_CTL_CLUSTER_STATUS));
+    TRY(prepare_for(&supposed, nothing, &places));
+    KMR_INFO_EACH(pair, supposed.status->pairs) {
         const struct kmr_ctl_effect drain = { .kind = KMR_CTL_DRAIN,
                                               .node = pair->primary.node };
         const struct kmr_ctl_effect move = { .kind = KMR_CTL_MOVE,
                                              .vm = pair->name };
 
-        if (is_colocated(cluster.config, pair)) {
+        if (is_colocated(supposed.config, pair)) {
             KMR_CTL_APPEND(places.bound, kmr_ctl_text("%s", pair->name));
-            TRY(prepare_for(&cluster, drain, &places));
-            TRY(prepare_for(&cluster, move, &places));
+            TRY(prepare_for(&supposed, drain, &places));
+            TRY(prepare_for(&supposed, move, &places));
         }
     }
     *ret_places = places;

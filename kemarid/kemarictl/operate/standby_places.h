@@ -7,19 +7,27 @@
  * survive a move only if their standbys are in the right places.
  */
 
-#include "kemarictl/util/error.h"
+#include "common/info_type.h"
+#include "kemarictl/vm/cluster.h"
 
-struct kmr_ctl_standby_move {
-    const char *vm, *from, *to;
-};
+/* A move of a rebalance, in the form in which kemarid proposes it. */
+#define KMR_CTL_MOVE_FIELDS(X, OPTIONAL)             \
+    X(vm, TEXT)                                      \
+    X(role, TEXT) /* "primary" or "standby" */       \
+    X(from, TEXT)                                    \
+    X(to, TEXT)                                      \
+    X(disk_mib, INT)   /* the most that is copied */ \
+    X(must_wait, BOOL) /* Other VMs synchronize. */
+KMR_INFO_TYPE(move, KMR_CTL_MOVE_FIELDS);
 
 /* Both lists are scratch values. */
 struct kmr_ctl_standby_places {
     const char **bound; /* the VMs whose guests are colocated with something */
-    struct kmr_ctl_standby_move **moves; /* the standbys that are misplaced */
+    struct kmr_info_move **moves; /* the standbys that are misplaced */
 };
 
-/* Loads the cluster, and asks the scheduler. It changes nothing. */
-kmr_err kmr_ctl_standby_places_find(struct kmr_ctl_standby_places *ret_places);
+/* Asks the scheduler about the CIB in `cluster`. It changes nothing. */
+kmr_err kmr_ctl_standby_places_find(const struct kmr_ctl_cluster *cluster,
+                                    struct kmr_ctl_standby_places *ret_places);
 
 #endif

@@ -20,10 +20,8 @@
 #include "core/release.h"
 #include "kemarictl/operate/upgrade_node.h"
 #include "kemarictl/run/operation.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/move.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pair_status.h"
@@ -117,21 +115,12 @@ static kmr_err check_release(const struct kmr_ctl_vm *vm,
     return 0;
 }
 
-/* Refuses to move a guest onto other data, or away from its network. */
-static kmr_err check_handover(const struct kmr_ctl_vm *vm)
+/* The new standby would take the place of a replica that may be right. */
+static kmr_err check_standby(const struct kmr_ctl_vm *vm)
 {
-    const char *fault = *vm->pair->verify.mismatch ? vm->pair->verify.mismatch
-                                                   : vm->pair->network.reason;
+    const char *mismatch = vm->pair->verify.mismatch;
 
-    if (!*vm->pair->verify.mismatch &&
-        kmr_ctl_pair_status_network_is(vm->pair, "host-only")) {
-        return kmr_ctl_fail(
-            -EIO,
-            "%s; to get the new build of its QEMU release anyway, run this "
-            "twice: kemarictl handover %s && kemarictl protect %s",
-            fault, vm->name, vm->name);
-    }
-    return *fault ? kmr_ctl_fail(-EIO, "%s", fault) : 0;
+    return *mismatch ? kmr_ctl_fail(-EIO, "%s", mismatch) : 0;
 }
 
 static kmr_err check_pair(const struct kmr_ctl_operation *op)
@@ -143,22 +132,29 @@ static kmr_err check_pair(const struct kmr_ctl_operation *op)
         return kmr_ctl_fail(-EAGAIN, "it has no standby: %s",
                             kmr_ctl_pair_status_reason(vm->pair));
     }
-    if ((!runs_target(op, KMR_CTL_STANDBY) ||
-         !runs_target(op, KMR_CTL_PRIMARY)) &&
-        !kmr_ctl_pair_status_network_is_pending(vm->pair)) {
-        TRY(check_handover(vm));
-    }
-    if (!runs_target(op, KMR_CTL_PRIMARY)) {
-        TRY(kmr_ctl_consequences_check_handover(vm->name));
-    }
     /* The node of each QEMU that is replaced has to admit a new standby. */
     if (!runs_target(op, KMR_CTL_STANDBY)) {
+        TRY(check_standby(vm));
         TRY(kmr_ctl_protection_check_memory(vm, vm->standby));
     }
     if (!runs_target(op, KMR_CTL_PRIMARY)) {
         TRY(kmr_ctl_protection_check_memory(vm, vm->primary));
     }
     return check_release(vm, op->state);
+}
+
+/* The guard can judge a move only once the standby is in sync. */
+static void plan_move(const struct kmr_ctl_operation *op,
+                      struct kmr_ctl_plan *plan)
+{
+    const struct kmr_ctl_vm *vm = &op->vm;
+
+    if (vm->is_protected && !runs_target(op, KMR_CTL_PRIMARY) &&
+        !kmr_ctl_plan_find(&op->plan, KMR_CTL_MOVE, vm->name)) {
+        KMR_CTL_PLAN(plan, KMR_CTL_MOVE, .vm = vm->name,
+                     .text = kmr_ctl_text("%s leaves %s by a handover.",
+                                          vm->name, vm->primary));
+    }
 }
 
 static kmr_err parse(struct kmr_ctl_operation *op)
@@ -177,7 +173,7 @@ static kmr_err parse(struct kmr_ctl_operation *op)
 static bool is_running(const struct kmr_ctl_args *, const struct kmr_ctl_vm *vm)
 {
     return vm->pair->present && !kmr_ctl_pair_status_is(vm->pair, "stopped") &&
-           !kmr_ctl_pair_status_is_deleted(vm->pair);
+           !kmr_ctl_pacemaker_is_deleted(&vm->cluster, vm->pair);
 }
 
 static kmr_err check(struct kmr_ctl_operation *op)
@@ -194,17 +190,20 @@ static kmr_err check(struct kmr_ctl_operation *op)
         return -EIO;
     }
     if (!is_running(op->args, vm)) {
-        printf("%s is stopped, and needs no upgrade\n", vm->name);
+        kmr_ctl_plan_note(&op->plan, "%s is stopped, and needs no upgrade",
+                          vm->name);
         return 0;
     }
     if (vm->resource.clone[0]) {
-        printf("Plan: %s and its standby run QEMU %s.\n", vm->name,
-               target->version);
+        kmr_ctl_plan_summarize(&op->plan, "%s and its standby run QEMU %s.",
+                               vm->name, target->version);
+        plan_move(op, &op->plan);
         return kmr_ctl_error_prefix(check_pair(op),
                                     "%s is not upgraded: ", vm->name);
     }
     if (runs_target(op, KMR_CTL_PRIMARY)) {
-        printf("%s is up to date: QEMU %s\n", vm->name, target->version);
+        kmr_ctl_plan_note(&op->plan, "%s is up to date: QEMU %s", vm->name,
+                          target->version);
         return 0;
     }
     return kmr_ctl_fail(
@@ -216,23 +215,29 @@ static kmr_err check(struct kmr_ctl_operation *op)
 
 /* ---- Steps ---- */
 
+#define EVENT(X, OPTIONAL) \
+    X(from, TEXT)          \
+    X(to, TEXT)            \
+    X(reason, TEXT)        \
+    X(reason_code, TEXT)
+KMR_INFO_TYPE(transition, EVENT);
+
 /* Reports why the first standby since the last move has failed. */
 static kmr_err explain(const char *vm, const char *fallback)
 {
     json_auto_t *events = NULL;
     const char *cause = NULL;
-    json_t *event;
-    size_t i;
 
     QUIETLY(kmr_ctl_client_call(KMR_ARGV("events", vm), KMR_CTL_CLIENT_WAIT_MS,
                                 &events));
-    json_array_foreach(events, i, event) {
-        if (kmr_ctl_json_is(event, "reason_code", "standby-stopped")) {
+    KMR_INFO_EACH(event,
+                  kmr_info_transition_read_list(kmr_ctl_task_pool(), events)) {
+        if (g_str_equal(event->reason_code, "standby-stopped")) {
             cause = NULL;
-        } else if (!cause && kmr_ctl_json_is(event, "to", "DEGRADED") &&
-                   (kmr_ctl_json_is(event, "from", "INVITING") ||
-                    kmr_ctl_json_is(event, "from", "SYNCING"))) {
-            cause = kmr_ctl_json_str(event, "reason");
+        } else if (!cause && g_str_equal(event->to, "DEGRADED") &&
+                   (g_str_equal(event->from, "INVITING") ||
+                    g_str_equal(event->from, "SYNCING"))) {
+            cause = event->reason;
         }
     }
     return kmr_ctl_fail(-EIO, "%s", cause ? cause : fallback);
@@ -245,8 +250,6 @@ static kmr_err replace(struct kmr_ctl_operation *op, enum kmr_ctl_role role)
     struct select_emulator_request request = { .vm = vm->name,
                                                .release = target->version };
 
-    /* The last synchronization may have found a mismatch. */
-    TRY(check_handover(vm));
     /* After an error here, the next QEMU simply has the old emulator. */
     QUIETLY(KMR_CTL_CALL_EACH(select_emulator, kmr_ctl_online_nodes, &request,
                               NULL));
@@ -293,9 +296,13 @@ static kmr_err replace_primary(struct kmr_ctl_operation *op)
 
 static kmr_err replace_all(struct kmr_ctl_operation *op)
 {
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan move = {};
+
     TRY(kmr_ctl_protection_wait_replaced(&op->vm, 0));
     /* The pair is checked again, because its standby may be a new one. */
     TRY(check_pair(op));
+    plan_move(op, &move);
+    TRY(kmr_ctl_operation_amend(op, &move));
     if (*op->vm.pair->spare.node && !runs_target(op, KMR_CTL_SPARE)) {
         TRY(replace(op, KMR_CTL_SPARE));
     }
@@ -334,6 +341,7 @@ KMR_CTL_COMMAND(upgrade) = {
     .summary = "Move running guests to the newest installed QEMU",
     .needs = KMR_CTL_NEEDS_RESOURCE,
     .moves_guests = true,
+    .declares = true,
     .state_size = sizeof(struct target),
     .selects = is_running,
     .parse = parse,
