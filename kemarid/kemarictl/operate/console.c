@@ -316,16 +316,26 @@ static char *domain_of(struct kmr_ctl_vm *vm)
 
 static kmr_err check(struct kmr_ctl_vm *vm)
 {
-    int err = kmr_text_is_name(vm->name)
-                  ? kmr_ctl_vm_refresh(vm)
-                  : kmr_ctl_fail(-EINVAL, "invalid VM name: %s", vm->name);
+    g_autofree char *virsh = g_find_program_in_path("virsh");
 
-    /* A guest that is being taken over has no primary for a moment. */
-    if (err || vm->primary[0] || vm->standby[0]) {
-        return err;
+    if (!kmr_text_is_name(vm->name)) {
+        return kmr_ctl_fail(-EINVAL, "invalid VM name: %s", vm->name);
     }
-    QUIETLY(kmr_ctl_vm_load(vm));
-    return kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_GUEST);
+    TRY(kmr_ctl_vm_refresh(vm));
+    /* A guest that is being taken over has no primary for a moment. */
+    if (!vm->primary[0] && !vm->standby[0]) {
+        QUIETLY(kmr_ctl_vm_load(vm));
+        TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_GUEST));
+    }
+    /* A node that only votes needs no libvirt. */
+    if (!virsh) {
+        return kmr_ctl_fail(-ENOENT,
+                            "the console needs virsh, which %s lacks; run this "
+                            "command on %s, or install libvirt-clients here",
+                            vm->node,
+                            vm->primary[0] ? vm->primary : vm->standby);
+    }
+    return 0;
 }
 
 static int console_main(const struct kmr_ctl_args *args)

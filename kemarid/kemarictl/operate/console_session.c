@@ -30,7 +30,7 @@ static G_GNUC_NORETURN void run_virsh(int log, const char *uri,
     signal(SIGHUP, SIG_DFL);
     dup2(log, STDERR_FILENO);
     execlp("virsh", "virsh", "--quiet", "--connect", uri, commands, NULL);
-    dprintf(STDERR_FILENO, MARK "\ncannot run virsh: %s", strerror(errno));
+    dprintf(STDERR_FILENO, "cannot run virsh: %s", strerror(errno));
     _exit(1);
 }
 
