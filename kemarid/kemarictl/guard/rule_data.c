@@ -45,6 +45,28 @@ static const char *describe(const struct kmr_ctl_effect *effect,
     return kmr_ctl_text("To be overwritten: the replica on %s", effect->node);
 }
 
+/*
+ * No consent covers an unrelated device while the replica's own is still there.
+ * A file that was put in the replica's place is `changed`, and may be a repair.
+ */
+static void judge_image(const struct kmr_info_replica *replica,
+                        const struct kmr_info_image *image,
+                        struct kmr_ctl_ruling *ruling)
+{
+    if (g_str_equal(image->finding, "other") && *image->replica_path &&
+        !replica->changed && !replica->empty) {
+        KMR_CTL_REMARK(ruling, .err = -ESTALE,
+                       .text = kmr_ctl_text(
+                           "this would take the wrong disk on %s: %s; first "
+                           "make %s lead to what is now %s, or take that away",
+                           replica->node, image->text, image->path,
+                           image->replica_path));
+    } else if (!g_str_equal(image->finding, "written")) {
+        KMR_CTL_REMARK(ruling, .option = KMR_CTL_ACCEPT_DATA_LOSS,
+                       .text = kmr_ctl_text("WARNING: %s", image->text));
+    }
+}
+
 static void judge_loss(const struct kmr_info_pair *pair,
                        const struct kmr_ctl_effect *effect,
                        struct kmr_ctl_ruling *ruling)
@@ -59,10 +81,8 @@ static void judge_loss(const struct kmr_info_pair *pair,
                        effect->outdated ? NULL : KMR_CTL_ACCEPT_DATA_LOSS);
     /* An image may be something else than its path suggests. */
     KMR_INFO_EACH(image, replica ? replica->images : NULL) {
-        if (!g_str_equal(image->finding, "written") &&
-            (!effect->path || g_str_equal(image->path, effect->path))) {
-            KMR_CTL_REMARK(ruling, .option = KMR_CTL_ACCEPT_DATA_LOSS,
-                           .text = kmr_ctl_text("WARNING: %s", image->text));
+        if (!effect->path || g_str_equal(image->path, effect->path)) {
+            judge_image(replica, image, ruling);
         }
     }
 }

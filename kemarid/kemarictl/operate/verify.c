@@ -15,9 +15,8 @@
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
-#include "kemarictl/util/wait.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 
@@ -33,53 +32,45 @@ static kmr_err request(struct kmr_ctl_operation *op, const char *action)
     struct kmr_ctl_wait wait = { .timeout_ms = PRIMARY_TIMEOUT_MS };
     struct kmr_ctl_vm *vm = &op->vm;
     long long before = vm->pair->verify.requests;
-    /* Rate 0 selects the configured limit. */
-    int err = kmr_ctl_client_call(KMR_ARGV("verify", vm->name, action,
-                                           vm->instance, mib_s ? mib_s : "0"),
-                                  KMR_CTL_CLIENT_WAIT_MS, NULL);
 
-    while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_vm_refresh(vm))) {
+    /* Rate 0 selects the configured limit. */
+    TRY(kmr_ctl_client_call(KMR_ARGV("verify", vm->name, action, vm->instance,
+                                     mib_s ? mib_s : "0"),
+                            KMR_CTL_CLIENT_WAIT_MS, NULL));
+    while (kmr_ctl_wait_next(&wait)) {
+        TRY(kmr_ctl_vm_refresh(vm));
         const char *error = vm->pair->verify.error;
 
         if (vm->pair->verify.requests != before) {
             return *error ? kmr_ctl_fail(-EIO, "%s: %s", vm->name, error) : 0;
         }
     }
-    if (err) {
-        return err;
-    }
     return kmr_ctl_fail(
-        -ETIMEDOUT,
-        "%s: the primary does not respond; see kemarictl status "
-        "%s",
+        -ETIMEDOUT, "%s: the primary does not respond; see kemarictl status %s",
         vm->name, vm->name);
 }
 
 /* Starts a job, and prints its progress. Fails if a mismatch remains. */
 static kmr_err run_job(struct kmr_ctl_operation *op, const char *action)
 {
-    struct kmr_ctl_wait wait = { 0 };
+    struct kmr_ctl_wait wait = {};
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = request(op, action);
-    const char *mismatch;
 
-    while (!err && g_str_equal(vm->pair->verify.state, "running") &&
+    TRY(request(op, action));
+    while (g_str_equal(vm->pair->verify.state, "running") &&
            kmr_ctl_wait_next(&wait)) {
         kmr_ctl_progress_bytes(vm->name, (uint64_t)vm->pair->verify.done,
                                (uint64_t)vm->pair->verify.total);
-        err = kmr_ctl_vm_refresh(vm);
+        TRY(kmr_ctl_vm_refresh(vm));
     }
-    if (err) {
-        return err;
-    }
-    mismatch = vm->pair->verify.mismatch;
+    const char *mismatch = vm->pair->verify.mismatch;
+
     if (!g_str_equal(vm->pair->verify.state, "done")) {
-        return kmr_ctl_fail(
-            -EINTR,
-            "%s: the verification was canceled or interrupted; see "
-            "kemarictl events %s%s%s",
-            vm->name, vm->name, *mismatch ? "\n" : "", mismatch);
+        return kmr_ctl_fail(-EINTR,
+                            "%s: the verification was canceled or "
+                            "interrupted; see kemarictl events %s%s%s",
+                            vm->name, vm->name, *mismatch ? "\n" : "",
+                            mismatch);
     }
     if (vm->pair->verify.skipped > 0) {
         printf("%s: %lld KiB were skipped, because they were being written\n",
@@ -92,30 +83,62 @@ static kmr_err run_job(struct kmr_ctl_operation *op, const char *action)
 static kmr_err repair(struct kmr_ctl_operation *op, const char *node)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = 0;
 
     if (!*vm->pair->verify.mismatch) {
         printf("%s has no known mismatch; nothing was overwritten\n", vm->name);
         return 0;
     }
-    /* A repair copies only from the primary. */
-    if (strcmp(vm->primary, node) != 0) {
+    if (kmr_ctl_plan_find(&op->plan, KMR_CTL_MOVE, vm->name)) {
         printf("%s: handing over to %s\n", vm->name, node);
-        err = kmr_ctl_vm_move(vm, "handover");
+        TRY(kmr_ctl_vm_move(vm, "handover"));
     }
-    if (!err && strcmp(vm->primary, node) != 0) {
+    if (!g_str_equal(vm->primary, node)) {
         return kmr_ctl_fail(-EAGAIN,
                             "%s has not moved to %s; see kemarictl events %s",
                             vm->name, node, vm->name);
     }
-    if (!err && !(err = run_job(op, "repair"))) {
-        printf(vm->is_protected
-                   ? "%s: both replicas have the blocks of %s\n"
-                   : "%s: the other replica will get the blocks of "
-                     "%s at its next resync\n",
-               vm->name, node);
+    TRY(run_job(op, "repair"));
+    printf(vm->is_protected ? "%s: both replicas have the blocks of %s\n"
+                            : "%s: the other replica will get the blocks of "
+                              "%s at its next resync\n",
+           vm->name, node);
+    return 0;
+}
+
+static kmr_err plan_repair(const struct kmr_ctl_vm *vm, const char *keep,
+                           struct kmr_ctl_plan *plan)
+{
+    const struct kmr_ctl_replica *kept = kmr_ctl_vm_replica(vm, keep);
+    bool moves = !g_str_equal(keep, vm->primary);
+    const char *other = moves ? vm->primary : vm->standby;
+
+    if (moves && (!vm->is_protected || !g_str_equal(keep, vm->standby))) {
+        return kmr_ctl_fail(-ESTALE,
+                            "%s has no replica of %s with the guest's latest "
+                            "writes. Wait until it is the standby, or see "
+                            "VERIFICATION in kemarictl(8).",
+                            keep, vm->name);
     }
-    return err;
+    kmr_ctl_plan_summarize(plan,
+                           "the mismatched blocks of %s get the data of %s.",
+                           vm->name, keep);
+    if (kept && kept->changed) {
+        kmr_ctl_plan_note(plan, "WARNING: the data may not be the guest's: %s",
+                          kept->text);
+    }
+    /* A repair copies only from the primary. */
+    if (moves) {
+        KMR_CTL_PLAN(plan, KMR_CTL_MOVE, .vm = vm->name, .asked = true,
+                     .text = kmr_ctl_text("%s first moves from %s to %s.",
+                                          vm->name, other, keep));
+    }
+    KMR_CTL_PLAN(plan, KMR_CTL_GIVE_UP, .vm = vm->name, .node = other,
+                 .text = kmr_ctl_text(
+                     "To be overwritten on %s: %lld KiB that differ from the "
+                     "replica on %s.",
+                     *other ? other : "the next standby's node",
+                     vm->pair->verify.mismatch_bytes >> 10, keep));
+    return 0;
 }
 
 static kmr_err parse(struct kmr_ctl_operation *op)
@@ -163,30 +186,12 @@ static kmr_err check(struct kmr_ctl_operation *op)
     if (!keep || !*vm->pair->verify.mismatch) {
         return 0;
     }
-    if (strcmp(keep, vm->primary) != 0 &&
-        (!vm->is_protected || strcmp(keep, vm->standby) != 0)) {
-        return kmr_ctl_fail(
-            -ESTALE,
-            "%s has no replica of %s with the guest's latest writes. "
-            "Wait until it is the standby, or see VERIFICATION in "
-            "kemarictl(8).",
-            keep, vm->name);
-    }
-    printf("Plan: the mismatched blocks of %s get the data of %s.\n", vm->name,
-           keep);
-    kmr_ctl_operation_loses(op,
-                            "To be overwritten on the other node: %lld KiB "
-                            "that differ from the replica on %s.",
-                            vm->pair->verify.mismatch_bytes >> 10, keep);
-    return strcmp(keep, vm->primary) == 0
-               ? 0
-               : kmr_ctl_consequences_check_handover(vm->name);
+    return plan_repair(vm, keep, &op->plan);
 }
 
 static kmr_err verify(struct kmr_ctl_operation *op)
 {
     const char *keep = kmr_ctl_command_value(op->args, "--keep");
-    int err;
 
     if (kmr_ctl_command_flag(op->args, "--cancel")) {
         return request(op, "cancel");
@@ -194,10 +199,9 @@ static kmr_err verify(struct kmr_ctl_operation *op)
     if (keep) {
         return repair(op, keep);
     }
-    if (!(err = run_job(op, "compare"))) {
-        printf("%s: the replicas are equal\n", op->vm.name);
-    }
-    return err;
+    TRY(run_job(op, "compare"));
+    printf("%s: the replicas are equal\n", op->vm.name);
+    return 0;
 }
 
 static bool selects(const struct kmr_ctl_args *args,
@@ -228,6 +232,7 @@ KMR_CTL_COMMAND(verify) = {
     .needs = KMR_CTL_NEEDS_GUEST,
     .destructive = true,
     .moves_guests = true,
+    .declares = true,
     .selects = selects,
     .parse = parse,
     .check = check,

@@ -66,7 +66,7 @@ def assert_both_versions_stay():
 
 def hand_over():
     before = instances()
-    pair.on(VOTER, "kemarictl", "handover", "vm0")
+    pair.on(VOTER, "kemarictl", "handover", "vm0", "--accept-data-loss")
     wait_for_pair(other_than=before)
     assert_both_versions_stay()
 

@@ -1,0 +1,131 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Tests what the commands that move a guest or give up a replica refuse."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from kmrtest.component import kemarictl, program
+from kmrtest.mock import cluster as mock
+from kmrtest.mock.kemarid import CIB, LOG, TOP, reply
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel]
+
+ACCEPT = "--accept-data-loss"
+GENID = "11111111-2222-4333-8444-555555555555"
+OTHER = "/dev/sdb is naa.2, but the replica was naa.1"
+SICK = {"standby_storage_fault": "node2 cannot reach its storage"}
+
+
+@pytest.fixture
+def cluster(settings_file, kemarid_stub, spawn):
+    with mock.cluster(spawn) as cluster:
+        yield cluster
+
+
+def set_replicas(cluster, current, **changes):
+    """Each keyword is a node, with the members that its replica differs in."""
+    cluster.kemarid.pairs["vm0"]["replicated_disks"] = {
+        "current": current,
+        "replicas": [{"node": node, "intact": True,
+                      "text": f"the replica on {node}", **changes.get(node, {})}
+                     for node in ("node1", "node2")]}
+
+
+def other_image(replica_path, **members):
+    return {"intact": False, **members, "images": [{
+        "disk": "vda", "finding": "other", "path": "/dev/sdb", "text": OTHER,
+        "replica_path": replica_path}]}
+
+
+def test_only_the_right_data_is_given_up(cluster):
+    cluster.reset("stopped")
+    for command, node in (("discard", "node1"), ("force-boot", "node1"),
+                          ("force-boot", "node2")):
+        set_replicas(cluster, ["node2"], **{node: other_image("/dev/sdc")})
+        refusal = kemarictl(command, "vm0", ACCEPT, status=1)
+        assert OTHER in refusal and "what is now /dev/sdc" in refusal
+    # The device was replaced, or a repaired file has taken the image's place.
+    for replica in other_image(""), other_image("/old.img", changed=True):
+        set_replicas(cluster, ["node2"], node1=replica)
+        assert f"WARNING: {OTHER}" in kemarictl("discard", "vm0", status=2)
+    cluster.reset("stopped", "redefined")
+    assert "intact in /srv/vm0.img" in kemarictl("force-boot", "vm0", ACCEPT,
+                                                 status=1)
+    assert ACCEPT not in LOG.read_text()
+
+    cluster.reset("mismatch")
+    set_replicas(cluster, ["node1", "node2"], node2={"changed": True})
+    preview = kemarictl("verify", "vm0", "--keep=node2", status=2)
+    assert "To be overwritten on node1" in preview
+    assert "may not be the guest's: the replica on node2" in preview
+
+    cluster.reset("no-quorum")
+    assert "node2 and node3, and cannot know" in kemarictl("force-quorum",
+                                                           "vm0", status=2)
+
+
+def test_guest_on_older_data_gets_a_new_genid(cluster):
+    cluster.reset()
+    path = TOP / "work/new.xml"
+    path.write_text(path.read_text().replace(
+        "<memory", f"<genid>{GENID}</genid><memory"))
+    kemarictl("define", path, "--disks=replicated")
+
+    def force_boot(current):
+        cluster.kemarid.pairs["new"] = {"replicated_disks": {
+            "current": [current],
+            "replicas": [{"node": "node1", "intact": True}]}}
+        return kemarictl("force-boot", "new", ACCEPT)
+
+    force_boot("node1")
+    assert GENID in CIB.read_text()
+    cluster.kemarid.quorate = False
+    assert "keeps any fixed <genid>" in force_boot("node2")
+    cluster.kemarid.quorate = True
+    assert "new generation ID" in force_boot("node2")
+    assert GENID not in CIB.read_text()
+
+
+def test_planned_move_needs_a_fit_standby(cluster):
+    def propose(bound):
+        move = {"vm": "vm0", "role": "primary", "from": "node1", "to": "node2"}
+        return reply({"moves": [] if "vm0" in bound else [move]})
+
+    cluster.reset("mismatch")
+    for command in "drain node1 --accept-unprotected", "upgrade vm0":
+        assert "replicas differ" in kemarictl(*command.split(), status=1)
+    cluster.kemarid.pairs["vm0"] = SICK
+    cluster.kemarid.on_rebalance = propose
+    for command, status in (("drain node1", 1), ("upgrade vm0", 1),
+                            ("rebalance", 0)):
+        assert "vm0 cannot move now: node2 cannot reach" in kemarictl(
+            *command.split(), status=status)
+    assert "kemarid" not in LOG.read_text()
+    # A host's shutdown must not wait.
+    kemarictl("evacuate")
+    assert "evacuate" in LOG.read_text()
+
+
+def test_rebalance_hands_a_guest_over(cluster):
+    def propose(bound):
+        move = {"vm": "vm0", "role": "primary", "from": "node1", "to": "node2"}
+        return reply({"moves": [] if "handover" in LOG.read_text() else [move]})
+
+    cluster.reset()
+    cluster.kemarid.on_rebalance = propose
+    output = kemarictl("rebalance")
+    assert "Moving the primary of vm0 from node1 to node2" in output
+    assert "No further move" in output
+
+
+def test_console_without_virsh_names_a_host(cluster, tmp_path):
+    cluster.reset()
+    assert shutil.which("virsh", path=tmp_path) is None
+    done = subprocess.run([program("kemarictl"), "console", "vm0"], text=True,
+                          env={"PATH": str(tmp_path)}, capture_output=True,
+                          stdin=subprocess.DEVNULL, timeout=60)
+    assert done.returncode == 1
+    assert "run this command on node1" in done.stderr
+    assert "--force" not in done.stderr
