@@ -6,6 +6,7 @@
 #include "kemarictl/define/provision.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 
 /* Only a node with the newest data is sure to have the present sizes. */
@@ -47,12 +48,15 @@ static kmr_err check(struct kmr_ctl_operation *op)
         .disk = "",
         .only_missing = true,
         .only_online = true,
+        .plan = &op->plan,
     };
     TRY(kmr_ctl_definition_validate(vm->definition));
     if (provision->replicated) {
         TRY(measure(vm, provision));
     }
-    printf("Plan: each host gets the images of %s that it lacks.\n", vm->name);
+    kmr_ctl_plan_summarize(&op->plan,
+                           "each host gets the images of %s that it lacks.",
+                           vm->name);
     return kmr_ctl_provision(provision);
 }
 
@@ -72,7 +76,7 @@ static kmr_err run(struct kmr_ctl_operation *op)
 static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
                     const struct kmr_ctl_vm *vm)
 {
-    return !kmr_ctl_pair_status_is_deleted(vm->pair);
+    return !kmr_ctl_pacemaker_is_deleted(&vm->cluster, vm->pair);
 }
 
 static const struct kmr_ctl_option options[] = {
@@ -87,6 +91,7 @@ KMR_CTL_COMMAND(provision) = {
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Give a new or reinstalled host the images that it lacks",
     .needs = KMR_CTL_NEEDS_DEFINITION,
+    .declares = true,
     .state_size = sizeof(struct kmr_ctl_provision),
     .selects = selects,
     .check = check,
