@@ -50,13 +50,11 @@ kemarictl_SOURCES = \
 	%D%/vm/client.c %D%/vm/client.h \
 	%D%/vm/cluster.c %D%/vm/cluster.h \
 	%D%/vm/command_log.c %D%/vm/command_log.h \
-	%D%/vm/consequences.c %D%/vm/consequences.h \
 	%D%/vm/constraints.c %D%/vm/constraints.h \
 	%D%/vm/definition.c %D%/vm/definition.h \
 	%D%/vm/definition_file.c %D%/vm/definition_file.h \
 	%D%/vm/domain.c %D%/vm/domain.h \
 	%D%/vm/drained.c %D%/vm/drained.h \
-	%D%/vm/former.c %D%/vm/former.h \
 	%D%/vm/forward.c %D%/vm/forward.h \
 	%D%/vm/genid.c %D%/vm/genid.h \
 	%D%/vm/last_backup.c %D%/vm/last_backup.h \
@@ -76,7 +74,6 @@ kemarictl_SOURCES = \
 	%D%/vm/records.c %D%/vm/records.h \
 	%D%/vm/schedule.c %D%/vm/schedule.h \
 	%D%/vm/remote.c %D%/vm/remote.h \
-	%D%/vm/scheduler.c %D%/vm/scheduler.h \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
 	%D%/vm/task.c %D%/vm/task.h \
 	%D%/vm/transfer.c %D%/vm/transfer.h \

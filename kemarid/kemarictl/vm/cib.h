@@ -60,6 +60,4 @@ xmlNode *kmr_ctl_cib_put(xmlNode *parent, const char *format, ...)
 void kmr_ctl_cib_set_meta(xmlNode *resource, const char *name,
                           const char *value);
 
-#include "kemarictl/vm/former.h"
-
 #endif

@@ -55,6 +55,4 @@ enum kmr_ctl_target kmr_ctl_pacemaker_target_of(
 bool kmr_ctl_pacemaker_is_deleted(const struct kmr_ctl_cluster *cluster,
                                   const struct kmr_info_pair *pair);
 
-#include "kemarictl/vm/former.h"
-
 #endif

@@ -95,6 +95,4 @@ char *kmr_ctl_site_record_store(const char *path, json_int_t generation);
 /* Returns the newest generation before `limit` with a copy in `path`, or 0. */
 json_int_t kmr_ctl_site_record_newest(const char *path, json_int_t limit);
 
-#include "kemarictl/vm/former.h"
-
 #endif

@@ -76,6 +76,4 @@ kmr_err kmr_ctl_unfinished_record(xmlNode *config,
                                   const struct kmr_ctl_unfinished *unfinished);
 kmr_err kmr_ctl_unfinished_forget(xmlNode *config, const char *vm);
 
-#include "kemarictl/vm/former.h"
-
 #endif
