@@ -234,7 +234,8 @@ kmr_err kmr_ctl_lock_acquire(const char *vm, const char *command,
     if (result == CS_OK && awaited && lock->mutex.earlier.nodeid != 0) {
         while (kmr_ctl_wait_next(&wait) && is_held_by(&lock->mutex, awaited)) {
             kmr_ctl_wait_progress(&wait, "%s: waiting for kemarictl %s", vm,
-                                  awaited);
+                                  *awaited ? awaited
+                                           : "to end another command");
         }
         leave(&lock->mutex);
         lock->mutex = (struct membership){ 0 };
