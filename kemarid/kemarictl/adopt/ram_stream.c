@@ -7,7 +7,6 @@
 #include "kemarictl/adopt/ram_stream.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include <glib.h>

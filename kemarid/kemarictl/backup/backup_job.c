@@ -13,7 +13,6 @@
 #include <unistd.h>
 
 #include "common/file.h"
-#include "hypervisor/domxml_disks.h"
 #include "hypervisor/streamkey.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/backup/backup_checkpoint.h"

@@ -14,8 +14,6 @@
  * the XML that fix it (edit.h).
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 
 #include "hypervisor/devices.h"

@@ -9,8 +9,6 @@
  * before it starts protection.
  */
 
-#include <stdbool.h>
-
 #include "hypervisor/xmltree.h"
 
 /* The texts are scratch values. */

@@ -11,8 +11,6 @@
  * when protection starts, and their verdict is final.
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 
 #include "kemarictl/disk/domain.h"

@@ -22,8 +22,6 @@
  *   manual             text              a step that the user has to take
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 #include <jansson.h>
 #include <libxml/tree.h>

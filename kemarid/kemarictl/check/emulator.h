@@ -8,8 +8,6 @@
  * libvirt's unprivileged user.
  */
 
-#include <stdbool.h>
-
 #include <jansson.h>
 
 enum kmr_emulator_kind {

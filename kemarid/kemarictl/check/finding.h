@@ -8,8 +8,6 @@
  * GPtrArray, sorted by line; findings without a line come last.
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 #include <jansson.h>
 

@@ -7,7 +7,6 @@
 #include "kemarictl/define/file_copy.h"
 
 #include <errno.h>
-#include <stdio.h>
 
 #include "kemarictl/define/file_copy_node.h"
 #include "kemarictl/define/obstacles.h"

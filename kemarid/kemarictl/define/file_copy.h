@@ -4,8 +4,6 @@
 
 /* Copies a read-only file, such as a base image, to a host that lacks it. */
 
-#include <stdbool.h>
-
 #include "kemarictl/util/error.h"
 
 /*

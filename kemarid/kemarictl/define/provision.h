@@ -8,7 +8,6 @@
  * lacks. No existing image is ever written.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <jansson.h>

@@ -22,7 +22,6 @@
  * are freed with g_free().
  */
 
-#include <stdbool.h>
 #include <time.h>
 
 #include <glib.h>

@@ -9,8 +9,6 @@
  * A `layer` is a disk or a backing image. The functions block.
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 
 #include "kemarictl/disk/disk.h"

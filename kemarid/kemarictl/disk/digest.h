@@ -4,7 +4,6 @@
 
 /* Computes and remembers SHA-256 digests of files. The functions block. */
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

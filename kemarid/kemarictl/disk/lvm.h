@@ -6,7 +6,6 @@
  * Runs LVM's commands on this node. The functions block, and follow error.h.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "kemarictl/util/error.h"

@@ -2,8 +2,6 @@
 #ifndef KMR_KEMARICTL_DISK_RESERVATION_H
 #define KMR_KEMARICTL_DISK_RESERVATION_H
 
-#include <stdbool.h>
-
 #include <glib.h>
 
 #include "kemarictl/util/error.h"

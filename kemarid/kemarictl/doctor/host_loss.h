@@ -4,8 +4,6 @@
 
 /* Predicts what would happen to the VMs if one node lost its power now. */
 
-#include <stdbool.h>
-
 #include <jansson.h>
 
 #include "kemarictl/vm/cluster.h"

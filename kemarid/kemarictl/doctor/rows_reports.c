@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* What the doctor finds when it compares the reports of the nodes. */
-#include <stdlib.h>
 
 #include "kemarictl/doctor/rows.h"
 #include "kemarictl/util/json.h"

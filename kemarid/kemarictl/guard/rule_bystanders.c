@@ -5,7 +5,6 @@
  */
 #include <errno.h>
 
-#include "hypervisor/xmltree.h"
 #include "kemarictl/guard/judge.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/cib.h"

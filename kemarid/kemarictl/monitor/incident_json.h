@@ -4,8 +4,6 @@
 
 /* Describes an incident that incident.c has found in the event log. */
 
-#include <stdbool.h>
-
 #include <jansson.h>
 
 #include "state/history_line.h"

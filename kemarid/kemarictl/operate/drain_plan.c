@@ -5,7 +5,6 @@
  */
 #include <errno.h>
 
-#include "hypervisor/xmltree.h"
 #include "kemarictl/operate/drain.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/pacemaker.h"

@@ -13,7 +13,6 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
 /* A longer downtime indicates that the clocks of the nodes differ. */

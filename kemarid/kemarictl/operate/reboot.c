@@ -14,7 +14,6 @@
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/on_poweroff.h"
-#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/remote.h"
 #include "kemarictl/vm/uptime.h"
 

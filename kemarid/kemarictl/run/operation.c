@@ -13,8 +13,6 @@
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/util/cleanup.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/util/program.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/vm/command_log.h"
 #include "kemarictl/vm/drained.h"
 #include "kemarictl/vm/lock.h"
@@ -432,7 +430,9 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
     json_decref(op.guests);
     kmr_ctl_command_log_end(args, op.vm.name,
                             status == KMR_CTL_USAGE ? NULL : error);
-    kmr_ctl_error_exit_status(error);
+    if (error) {
+        kmr_ctl_error_report(kmr_ctl_fail(-EIO, "%s", error));
+    }
     if (command->clear) {
         command->clear(state);
     }
@@ -480,8 +480,7 @@ static kmr_err select_more(const struct kmr_ctl_args *args, json_t *names)
 static int run_all(const struct kmr_ctl_args *args)
 {
     json_auto_t *names = json_array();
-    g_autofree char *error = NULL;
-    int err = CATCH(&error, select_more(args, names)), worst = KMR_CTL_SUCCESS;
+    int err = select_more(args, names), worst = KMR_CTL_SUCCESS;
     bool halt = false;
 
     for (size_t i = 0; !err && i < json_array_size(names); i++) {
@@ -495,7 +494,7 @@ static int run_all(const struct kmr_ctl_args *args)
             worst = MAX(worst, status);
         }
         if (i + 1 == json_array_size(names)) {
-            err = CATCH(&error, select_more(args, names));
+            err = select_more(args, names);
         }
     }
     /* A cron job would mail this line from each idle node. */
@@ -503,7 +502,7 @@ static int run_all(const struct kmr_ctl_args *args)
         printf("Nothing was done: %s --all applies to no VM now.\n",
                args->command->name);
     }
-    kmr_ctl_error_exit_status(error);
+    kmr_ctl_error_report(err);
     return err ? exit_status(err) : worst;
 }
 

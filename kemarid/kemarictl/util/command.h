@@ -7,7 +7,6 @@
  * handler receives. docs/develop/extending.md has an example.
  */
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "kemarictl/util/error.h"

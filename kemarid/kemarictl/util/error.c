@@ -65,7 +65,12 @@ void kmr_ctl_error_leave(char **ret_message, bool failed)
 
 int kmr_ctl_error_report(int err)
 {
-    return kmr_ctl_error_exit_status(err ? kmr_ctl_last_error() : NULL);
+    if (!err) {
+        return KMR_CTL_SUCCESS;
+    }
+    fflush(stdout);
+    fprintf(stderr, "kemarictl: %s\n", kmr_ctl_last_error());
+    return KMR_CTL_FAILED;
 }
 
 int kmr_ctl_error_usage(int err)
@@ -78,14 +83,4 @@ int kmr_ctl_error_report_call(int err)
     int status = kmr_ctl_error_report(err);
 
     return err == -ENOTCONN ? KMR_CTL_NO_KEMARID : status;
-}
-
-int kmr_ctl_error_exit_status(const char *error)
-{
-    if (!error) {
-        return KMR_CTL_SUCCESS;
-    }
-    fflush(stdout);
-    fprintf(stderr, "kemarictl: %s\n", error);
-    return KMR_CTL_FAILED;
 }

@@ -73,9 +73,6 @@ int kmr_ctl_error_usage(int err);
 /* Does the same, but returns KMR_CTL_NO_KEMARID for -ENOTCONN. */
 int kmr_ctl_error_report_call(int err);
 
-/* Prints `error` and returns KMR_CTL_FAILED, or returns 0 if it is NULL. */
-int kmr_ctl_error_exit_status(const char *error);
-
 /* Only CATCH() uses these. */
 void kmr_ctl_error_enter(void);
 void kmr_ctl_error_leave(char **ret_message, bool failed);

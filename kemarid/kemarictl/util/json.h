@@ -7,7 +7,6 @@
  * accept a NULL `object`, and treat a member of the wrong type as absent.
  */
 
-#include <stdbool.h>
 #include <string.h>
 
 #include <jansson.h>

@@ -14,7 +14,6 @@
  * g_free(). With any other result, the last error names the program.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "kemarictl/util/error.h"

@@ -2,7 +2,6 @@
 /* Parses kemarid's timestamps, and formats them for the user. */
 #include "kemarictl/util/timestamp.h"
 
-#include <stdbool.h>
 #include <string.h>
 #include <time.h>
 

@@ -7,7 +7,6 @@
  * functions block for at most about 20 s without progress, and follow error.h.
  */
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include <glib.h>

@@ -13,7 +13,6 @@
  *     ... report the timeout ...
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <glib.h>

@@ -53,13 +53,18 @@ static bool is_scheduled(void)
     return !login_name() && getenv("INVOCATION_ID");
 }
 
-const char *kmr_ctl_command_log_author(void)
+static const char *author_of(bool scheduled)
 {
     const char *login = login_name();
-    const char *account = is_scheduled() ? "systemd" : g_get_user_name();
+    const char *account = scheduled ? "systemd" : g_get_user_name();
 
     return kmr_ctl_text("%s ran on %s", login ? login : account,
                         g_get_host_name());
+}
+
+const char *kmr_ctl_command_log_author(void)
+{
+    return author_of(is_scheduled());
 }
 
 /* Returns the command as it was typed, without what forwarding has added. */
@@ -90,7 +95,7 @@ static void record(const struct kmr_ctl_args *args, const char *vm,
     bool scheduled =
         is_scheduled() && !kmr_ctl_command_flag(args, "--forwarded");
     const char *text =
-        kmr_ctl_text("%s: %s", author ? author : kmr_ctl_command_log_author(),
+        kmr_ctl_text("%s: %s", author ? author : author_of(scheduled),
                      typed_line(args));
 
     if (error) {

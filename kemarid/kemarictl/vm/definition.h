@@ -11,8 +11,6 @@
  * `config` is the <configuration> of a snapshot, or of its copy (cluster.h).
  */
 
-#include <stdbool.h>
-
 #include <libxml/tree.h>
 
 #include "kemarictl/util/error.h"

@@ -7,7 +7,6 @@
  * functions block, and follow error.h.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <jansson.h>

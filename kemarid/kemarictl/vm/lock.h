@@ -10,8 +10,6 @@
  * a takeover nor Pacemaker waits for it.
  */
 
-#include <stdbool.h>
-
 #include "kemarictl/util/error.h"
 
 struct kmr_ctl_lock;

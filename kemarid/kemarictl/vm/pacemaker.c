@@ -2,8 +2,6 @@
 /* Reads the state of Pacemaker's nodes and resources from a snapshot. */
 #include "kemarictl/vm/pacemaker.h"
 
-#include <string.h>
-
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/cib.h"
@@ -80,16 +78,6 @@ unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources)
         }
     }
     return count;
-}
-
-GStrv kmr_ctl_pacemaker_list_vms(const struct kmr_ctl_cluster *cluster)
-{
-    g_autoptr(GStrvBuilder) ids = g_strv_builder_new();
-
-    KMR_XML_EACH(primitive, cluster->config, "resources//" KMR_CTL_CIB_VM) {
-        g_strv_builder_add(ids, kmr_ctl_cib_prop(primitive, "id"));
-    }
-    return g_strv_builder_end(ids);
 }
 
 enum kmr_ctl_target kmr_ctl_pacemaker_target_of(

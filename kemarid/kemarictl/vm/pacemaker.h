@@ -41,9 +41,6 @@ bool kmr_ctl_pacemaker_lacks_fencing(const struct kmr_ctl_cluster *cluster);
 /* Counts the working devices in crm_mon's <resources>. A clone counts once. */
 unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources);
 
-/* Returns the ID of each VM's primitive, for g_strfreev(). */
-GStrv kmr_ctl_pacemaker_list_vms(const struct kmr_ctl_cluster *cluster);
-
 /* Returns the configured state of `pair`, an entry of kemarid's status. */
 enum kmr_ctl_target kmr_ctl_pacemaker_target_of(
     const struct kmr_ctl_cluster *cluster, const struct kmr_info_pair *pair);

@@ -14,8 +14,6 @@
  * copy of the disks.
  */
 
-#include <stdbool.h>
-
 #include <libxml/tree.h>
 
 #include "common/info.h"

@@ -17,8 +17,6 @@
  * The functions block, and follow error.h.
  */
 
-#include <stdbool.h>
-
 #include <jansson.h>
 
 #include "kemarictl/util/error.h"

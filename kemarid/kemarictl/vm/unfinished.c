@@ -9,10 +9,6 @@
  */
 #include "kemarictl/vm/unfinished.h"
 
-#include <stdio.h>
-
-#include "common/format.h"
-#include "hypervisor/xmltree.h"
 #include "kemarictl/util/format.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"

@@ -11,8 +11,6 @@
  * that the cluster enforces.
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 #include <jansson.h>
 #include <libxml/tree.h>

@@ -8,8 +8,6 @@
  * record and any unfinished operation.
  */
 
-#include <stdbool.h>
-
 #include "common/info.h"
 #include "core/group.h"
 #include "kemarictl/util/error.h"
