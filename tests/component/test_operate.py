@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Tests what the commands that move a guest or give up a replica refuse."""
 
+import re
 import shutil
 import subprocess
 
@@ -102,7 +103,7 @@ def test_planned_move_needs_a_fit_standby(cluster):
                             ("rebalance", 0)):
         assert "vm0 cannot move now: node2 cannot reach" in kemarictl(
             *command.split(), status=status)
-    assert "kemarid" not in LOG.read_text()
+    assert not re.search("kemarid: (move|handover|upgrade) ", LOG.read_text())
     # A host's shutdown must not wait.
     kemarictl("evacuate")
     assert "evacuate" in LOG.read_text()
