@@ -148,16 +148,21 @@ static const char *first_without(const char **nodes, const char **others)
     return "";
 }
 
+/* A guest that moves also ends if its standby is restarted on the way. */
 static bool restarts(const xmlNode *answer, const char *id)
 {
     const char **before = list_nodes(answer, BEFORE, id);
+    const char **after = list_nodes(answer, AFTER, id);
 
     KMR_XML_EACH(source, answer, ACTIONS_OF RESTARTS "/@source", id) {
-        if (kmr_info_contains(before, kmr_ctl_xml_str(source, "."))) {
+        const char *node = kmr_ctl_xml_str(source, ".");
+
+        if (kmr_info_contains(before, node) ||
+            (before && kmr_info_contains(after, node))) {
             return true;
         }
     }
-    return before && !list_nodes(answer, AFTER, id);
+    return before && !after;
 }
 
 /* `answers` has one per transition. A clone fares as its worst instance. */
