@@ -80,6 +80,8 @@ kemarictl_SOURCES = \
 	%D%/vm/undo_space.c %D%/vm/undo_space.h \
 	%D%/vm/unfinished.c %D%/vm/unfinished.h \
 	%D%/vm/uptime.c %D%/vm/uptime.h \
+	%D%/vm/former_settings.c %D%/vm/former_settings.h \
+	%D%/vm/inheritance.c %D%/vm/inheritance.h \
 	%D%/vm/virtual_domain.c %D%/vm/virtual_domain.h \
 	%D%/vm/vm.c %D%/vm/vm.h \
 	%D%/vm/vm_resource.c %D%/vm/vm_resource.h \
@@ -223,7 +225,6 @@ kemarictl_SOURCES = \
 	%D%/adopt/transfer_back.c %D%/adopt/transfer_back.h \
 	%D%/adopt/transfer_live.c %D%/adopt/transfer_live.h \
 	%D%/adopt/transfer_roms.c %D%/adopt/transfer_roms.h \
-	%D%/adopt/transfer_reserved.c %D%/adopt/transfer_reserved.h \
 	%D%/adopt/transfer_save.c %D%/adopt/transfer_save.h \
 	%D%/adopt/transfer_tpm.c %D%/adopt/transfer_tpm.h \
 	%D%/adopt/transfer_xml.c %D%/adopt/transfer_xml.h \

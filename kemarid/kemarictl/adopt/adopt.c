@@ -24,6 +24,7 @@
 #include "kemarictl/adopt/transfer_tpm.h"
 #include "kemarictl/define/provision.h"
 #include "kemarictl/doctor/precondition.h"
+#include "kemarictl/util/interrupt.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
@@ -32,7 +33,6 @@
 #include "kemarictl/vm/records.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
-#include "kemarictl/util/interrupt.h"
 
 #define PACEMAKER_TIMEOUT_MS 180000u /* until it begins an action */
 #define REQUEST_TIMEOUT_MS 60000
@@ -65,13 +65,16 @@ static bool has_phase(const struct kmr_info_local *local, enum kmr_phase phase)
 static kmr_err time_out(struct kmr_ctl_vm *vm, const char *action)
 {
     QUIETLY(kmr_ctl_vm_load(vm));
+    const char *cause = "see `pcs status` and `kemarictl doctor`";
+
+    if (vm->resource.failure[0]) {
+        cause = vm->resource.failure;
+    } else if (vm->resource.active &&
+               g_str_equal(vm->pair->reason_code, "blocked")) {
+        cause = vm->pair->reason;
+    }
     return kmr_ctl_fail(-ETIMEDOUT, "Pacemaker does not %s %s on %s: %s",
-                        action, vm->name, vm->node,
-                        vm->resource.failure[0] ? vm->resource.failure
-                        : vm->resource.active &&
-                                g_str_equal(vm->pair->reason_code, "blocked")
-                            ? vm->pair->reason
-                            : "see `pcs status` and `kemarictl doctor`");
+                        action, vm->name, vm->node, cause);
 }
 
 /*
@@ -93,20 +96,20 @@ static kmr_err start_unpromoted(const struct adoption *adoption)
 }
 
 /* Returns when kemarid runs the guest, or has certainly failed to start it. */
-static kmr_err promote(const struct adoption *adoption)
+static kmr_err promote(struct adoption *adoption)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = PACEMAKER_TIMEOUT_MS };
     /* A boot that has ended before this belongs to another attempt. */
     long long began_us = (long long)kmr_now_us();
-    int err = kmr_ctl_vm_enable(adoption->vm, true);
 
+    TRY(kmr_ctl_transfer_set_role(adoption->vm, &adoption->transfer));
     /* If this fails, Pacemaker's promote restores the guest. */
-    if (!err && kmr_saved_state_exists(adoption->vm->name)) {
+    if (kmr_saved_state_exists(adoption->vm->name)) {
         QUIETLY(
             kmr_ctl_client_call(KMR_ARGV("promote-early", adoption->vm->name),
                                 REQUEST_TIMEOUT_MS, NULL));
     }
-    while (!err && kmr_ctl_wait_next(&wait)) {
+    while (kmr_ctl_wait_next(&wait)) {
         const struct kmr_info_local *local = ask_kemarid(adoption->vm);
         const char *failure = local->boot_failure;
 
@@ -121,11 +124,8 @@ static kmr_err promote(const struct adoption *adoption)
                                 adoption->vm->name, failure);
         } else if (kmr_file_used_percent(KMR_SAVED_STATE_DIR, NULL) == 100) {
             /* If root cannot write, kemarid waits for room for its vote. */
-            err = kmr_ctl_transfer_store(&adoption->transfer);
+            TRY(kmr_ctl_transfer_store(&adoption->transfer));
         }
-    }
-    if (err) {
-        return err;
     }
     return time_out(adoption->vm, "promote");
 }
@@ -135,9 +135,10 @@ static kmr_err promote(const struct adoption *adoption)
 static kmr_err configure(xmlNode *config, const struct adoption *adoption)
 {
     const char *vm = adoption->vm->name;
+    const char **losses = NULL; /* The plan has named them. */
 
     TRY(kmr_ctl_definition_set(config, adoption->plan.definition));
-    TRY(kmr_ctl_vm_resource_create(config, vm));
+    TRY(kmr_ctl_virtual_domain_create_heir(config, vm, &losses));
     TRY(kmr_ctl_transfer_autostart_keep(config, &adoption->transfer));
     return kmr_ctl_boot_time_allow(config, vm, NULL,
                                    adoption->plan.method == KMR_CTL_ADOPT_SAVE);
@@ -146,7 +147,6 @@ static kmr_err configure(xmlNode *config, const struct adoption *adoption)
 static kmr_err create_resource(struct adoption *adoption)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
-    int err = 0;
 
     TRY(kmr_ctl_virtual_domain_begin(adoption->vm, transfer,
                                      adoption->plan.definition->xml));
@@ -156,10 +156,9 @@ static kmr_err create_resource(struct adoption *adoption)
     adoption->plan.provision.apply = true;
     TRY(kmr_ctl_provision(&adoption->plan.provision));
     /* A forgotten VM's history can be deleted only while it has no resource. */
-    if (adoption->vm->generation == 0 &&
-        (err = kmr_ctl_records_accept_images(adoption->vm,
-                                             adoption->plan.definition->xml))) {
-        return err;
+    if (adoption->vm->generation == 0) {
+        TRY(kmr_ctl_records_accept_images(adoption->vm,
+                                          adoption->plan.definition->xml));
     }
     puts("Creating the resource");
     TRY(KMR_CTL_CLUSTER_CHANGE(&adoption->vm->cluster, configure, adoption));
@@ -183,12 +182,12 @@ static kmr_err undefine(const struct kmr_ctl_transfer *transfer)
                             name, strerror(-err));
     }
     printf("Moving libvirt's definition to " KMR_SAVED_STATE_DIR "/%s\n", name);
-    return transfer->transient
-               ? 0
-               : kmr_ctl_local_domain_run(KMR_ARGV("undefine", transfer->vm,
-                                                   "--keep-nvram",
-                                                   "--keep-tpm"),
-                                          NULL);
+    if (transfer->transient) {
+        return 0;
+    }
+    return kmr_ctl_local_domain_run(KMR_ARGV("undefine", transfer->vm,
+                                             "--keep-nvram", "--keep-tpm"),
+                                    NULL);
 }
 
 static bool has_majority(void)
@@ -221,36 +220,34 @@ static kmr_err check_unchanged(const struct adoption *adoption)
 static kmr_err on_migrated(void *user)
 {
     const struct adoption *adoption = user;
-    int err = check_unchanged(adoption);
 
-    return err ? err : undefine(&adoption->transfer);
+    TRY(check_unchanged(adoption));
+    return undefine(&adoption->transfer);
 }
 
 static kmr_err take_from_libvirt(struct adoption *adoption)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
     enum kmr_ctl_adopt_method method = adoption->plan.method;
-    int err = kmr_ctl_undo_space_reserve(transfer->vm, 0);
 
-    err = err ? err : kmr_ctl_transfer_tpm_keep(transfer);
-    /*
-     * libvirt deletes the TPM's state if a domain stops after it is undefined.
-     */
-    if (!err && method == KMR_CTL_ADOPT_BOOT && transfer->running) {
+    TRY(kmr_ctl_undo_space_reserve(transfer->vm, 0));
+    TRY(kmr_ctl_transfer_tpm_keep(transfer));
+    /* libvirt deletes the TPM's state if a domain stops after it is undefined. */
+    if (method == KMR_CTL_ADOPT_BOOT && transfer->running) {
         puts("Shutting the guest down");
-        err = kmr_ctl_local_domain_shut_down(adoption->vm->name);
+        TRY(kmr_ctl_local_domain_shut_down(transfer->vm));
     }
     kmr_ctl_interrupt_hold(true);
-    if (!err && method == KMR_CTL_ADOPT_MIGRATE) {
+    if (method == KMR_CTL_ADOPT_MIGRATE) {
         puts("Copying the memory of the running guest");
-        return kmr_ctl_transfer_save_live(transfer, NULL, on_migrated,
-                                          adoption);
+        return kmr_ctl_transfer_save(transfer, NULL, on_migrated, adoption);
     }
-    if (err || (err = undefine(transfer)) || method == KMR_CTL_ADOPT_BOOT) {
-        return err;
+    TRY(undefine(transfer));
+    if (method == KMR_CTL_ADOPT_BOOT) {
+        return 0;
     }
     puts("Saving the guest's memory");
-    return kmr_ctl_transfer_save(transfer, NULL);
+    return kmr_ctl_transfer_save(transfer, NULL, NULL, NULL);
 }
 
 /*
@@ -271,13 +268,13 @@ static kmr_err accept_images(struct adoption *adoption)
 
 static kmr_err start_in_cluster(struct adoption *adoption)
 {
-    int err;
-
     puts(kmr_saved_state_exists(adoption->vm->name)
              ? "Restoring the guest in Kemari's QEMU"
              : "Booting the guest in Kemari's QEMU");
-    err = accept_images(adoption);
-    if (!err && (err = promote(adoption)) == -EIO) {
+    TRY(accept_images(adoption));
+    int err = promote(adoption);
+
+    if (err == -EIO) {
         adoption->refused = kmr_saved_state_exists(adoption->vm->name);
         QUIETLY(kmr_ctl_transfer_save_renew(&adoption->transfer));
     }
@@ -334,15 +331,14 @@ static kmr_err finish(struct kmr_ctl_operation *op)
 static kmr_err undo(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
-    int err = kmr_ctl_transfer_back_finish(op, &adoption->transfer);
 
-    if (!err) {
-        printf("%s was not adopted, and is back in libvirt%s\n", op->vm.name,
-               adoption->refused ? "; if its memory cannot be restored in "
-                                   "Kemari's QEMU, add --save or --reboot"
-                                 : "");
-    }
-    return err;
+    op->unfinished = true;
+    TRY(kmr_ctl_transfer_back_finish(&op->vm, &adoption->transfer));
+    printf("%s was not adopted, and is back in libvirt%s\n", op->vm.name,
+           adoption->refused ? "; if its memory cannot be restored in "
+                               "Kemari's QEMU, add --save or --reboot"
+                             : "");
+    return 0;
 }
 
 /* ---- The phases ---- */
@@ -357,39 +353,48 @@ static kmr_err check(struct kmr_ctl_operation *op)
                vm->name);
     TRY(kmr_ctl_release_open(op, &adoption->transfer, domain));
     if (op->resuming) {
-        printf("Plan: an interrupted command ends with %s in the cluster.\n",
-               vm->name);
+        kmr_ctl_plan_summarize(
+            &op->plan, "an interrupted command ends with %s in the cluster.",
+            vm->name);
+        kmr_ctl_release_plan_rest(&op->plan, vm->name);
         return 0;
     }
     if ((vm->has_resource || vm->definition) &&
         (domain->managed ||
          (!domain->persistent && domain->state == KMR_CTL_RUN_OFF))) {
-        printf("%s is already in the cluster.\n", vm->name);
+        kmr_ctl_plan_note(&op->plan, "%s is already in the cluster.", vm->name);
+        kmr_ctl_release_plan_rest(&op->plan, vm->name);
         return 0;
     }
     op->needs_node = true;
-    return kmr_ctl_adopt_plan(op, &adoption->transfer, &adoption->plan);
+    return kmr_ctl_adopt_plan(op, &adoption->transfer, &adoption->plan,
+                              &op->plan);
+}
+
+/* These are the steps that a release can undo. */
+static kmr_err move_in(struct adoption *adoption)
+{
+    adoption->had_majority = has_majority();
+    TRY(create_resource(adoption));
+    TRY(kmr_ctl_transfer_prepare_role(adoption->vm, &adoption->transfer));
+    TRY(check_unchanged(adoption));
+    TRY(take_from_libvirt(adoption));
+    return start_in_cluster(adoption);
 }
 
 static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
-    int err;
 
     /* The VM is in the cluster, but a killed command may have left its pin. */
     if (!adoption->plan.definition) {
         return admit_others(op);
     }
-    TRY(kmr_ctl_precondition_establish());
+    TRY(kmr_ctl_precondition_provide(&op->vm.cluster));
     TRY(kmr_ctl_transfer_enter(&adoption->transfer, KMR_CTL_TRANSFER_PLANNED));
-    adoption->had_majority = has_majority();
-    if ((err = create_resource(adoption)) ||
-        (err = check_unchanged(adoption)) ||
-        (err = take_from_libvirt(adoption)) ||
-        (err = start_in_cluster(adoption))) {
-        op->wants_undo = true;
-        return err;
-    }
+    op->wants_undo = true;
+    TRY(move_in(adoption));
+    op->wants_undo = false;
     return finish(op);
 }
 
@@ -398,16 +403,19 @@ static kmr_err start_over(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
-    int err;
+    struct kmr_ctl_vm *vm = &op->vm;
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan effects = {};
 
     transfer->running = false; /* A guest that is off boots only once. */
-    err = kmr_ctl_transfer_back_finish(op, transfer);
+    op->unfinished = true;
+    TRY(kmr_ctl_transfer_back_finish(vm, transfer));
+    op->unfinished = false;
     kmr_ctl_interrupt_hold(false);
-    if (err) {
-        return err;
-    }
-    TRY(kmr_ctl_vm_load(&op->vm));
-    TRY(kmr_ctl_adopt_plan(op, transfer, &adoption->plan));
+    TRY(kmr_ctl_vm_load(vm));
+    TRY(kmr_ctl_adopt_plan(op, transfer, &adoption->plan, &effects));
+    TRY(kmr_ctl_precondition_check(&vm->cluster, op->occasion, vm->name,
+                                   op->shared));
+    TRY(kmr_ctl_operation_amend(op, &effects));
     return run(op);
 }
 
@@ -415,15 +423,12 @@ static kmr_err start_over(struct kmr_ctl_operation *op)
 static kmr_err go_on(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
-    int err;
 
     kmr_ctl_interrupt_hold(true);
     TRY(kmr_ctl_transfer_save_check(&adoption->transfer));
-    err = start_in_cluster(adoption);
-    op->wants_undo = err;
-    if (err) {
-        return err;
-    }
+    op->wants_undo = true;
+    TRY(start_in_cluster(adoption));
+    op->wants_undo = false;
     return finish(op);
 }
 
@@ -460,7 +465,6 @@ static void clear(void *state)
 
     kmr_ctl_transfer_clear(&adoption->transfer);
     kmr_ctl_definition_free(adoption->plan.definition);
-    g_free(adoption->plan.backends);
 }
 
 static const struct kmr_ctl_option adopt_options[] = {
@@ -490,6 +494,7 @@ KMR_CTL_COMMAND(adopt) = {
     .summary = "Protect a domain of this node's libvirt",
     .leaves = KMR_CTL_UNFINISHED_TRANSFER,
     .finishes = KMR_CTL_UNFINISHED_TRANSFER,
+    .declares = true,
     .state_size = sizeof(struct adoption),
     .check = check,
     .run = run,

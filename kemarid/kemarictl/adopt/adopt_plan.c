@@ -8,11 +8,9 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <unistd.h>
 
 #include <glib.h>
 
-#include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
@@ -22,18 +20,32 @@
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/define/checksum.h"
 #include "kemarictl/define/convert.h"
-#include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/definition_pin.h"
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/disk/reservation.h"
-#include "kemarictl/doctor/precondition.h"
 #include "kemarictl/estimate/estimate.h"
+#include "kemarictl/guard/judge.h"
 #include "kemarictl/util/new_name.h"
-#include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/virtual_domain.h"
+
+/* The steps of one planning share this. */
+struct planning {
+    const struct kmr_ctl_vm *vm;
+    const struct kmr_ctl_args *args;
+    struct kmr_ctl_transfer *transfer;
+    struct kmr_ctl_adopt_plan *plan;
+    struct kmr_ctl_plan *effects;
+
+    const char *former;          /* the VirtualDomain resource, or NULL */
+    struct kmr_ctl_domain *next; /* the domain of the next boot */
+    struct kmr_ctl_domain *live; /* NULL if the guest boots anyway */
+    const char *reason; /* why the method is worse than the one asked for */
+    bool has_new_chain; /* Only the headers name some backing images. */
+};
 
 /* ---- What rules an adoption out ---- */
 
@@ -55,11 +67,8 @@ static kmr_err inspect_domain(struct kmr_ctl_transfer *transfer,
 {
     const char *vm = transfer->vm;
     struct kmr_ctl_local_domain domain;
-    int found = kmr_ctl_local_domain_get(vm, &domain);
 
-    if (found < 0) {
-        return found;
-    }
+    TRY(kmr_ctl_local_domain_get(vm, &domain));
     if (domain.state == KMR_CTL_RUN_OFF && !domain.persistent) {
         return kmr_ctl_fail(
             -ENOENT,
@@ -74,22 +83,24 @@ static kmr_err inspect_domain(struct kmr_ctl_transfer *transfer,
             vm);
     }
     for (size_t i = 0; i < G_N_ELEMENTS(attachments); i++) {
-        found = kmr_ctl_local_domain_is(vm, attachments[i].filter);
-        if (found != 0) {
-            return found < 0 ? found
-                             : kmr_ctl_fail(-EBUSY, "%s has %s", vm,
-                                            attachments[i].problem);
+        int found = kmr_ctl_local_domain_is(vm, attachments[i].filter);
+
+        if (found > 0) {
+            return kmr_ctl_fail(-EBUSY, "%s has %s", vm,
+                                attachments[i].problem);
         }
+        TRY(found);
     }
-    found = kmr_ctl_local_domain_is(vm, "--autostart");
-    transfer->autostart = found > 0;
+    int autostart = kmr_ctl_local_domain_is(vm, "--autostart");
+
+    transfer->autostart = autostart > 0;
     transfer->transient = !domain.persistent;
     transfer->running = domain.state == KMR_CTL_RUN_RUNNING;
-    return MIN(found, 0);
+    return MIN(autostart, 0);
 }
 
-static kmr_err check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
-                             char **ret_id)
+static kmr_err check_cluster(const struct kmr_ctl_vm *vm,
+                             const char **ret_former)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
@@ -104,80 +115,71 @@ static kmr_err check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
     }
     TRY(kmr_ctl_new_name_check_id(vm->name));
     TRY(kmr_ctl_release_check_site(vm));
-    TRY(kmr_ctl_virtual_domain_check(vm, ret_replaced));
-    *ret_id = g_strdup(kmr_ctl_vm_resource_choose_id(vm->cluster.config,
-                                                     vm->name, *ret_replaced));
-    return 0;
+    return kmr_ctl_virtual_domain_check(vm, ret_former);
 }
 
 /* ---- The new definition ---- */
 
-/* Returns why the guest has to boot, to g_free(), or NULL. */
-static char *reason_to_reboot(xmlDoc *live, enum kmr_ctl_adopt_method method,
-                              const struct kmr_ctl_conversion *conversion)
+/* Returns why the guest has to boot, or NULL. */
+static const char *reason_to_reboot(const struct kmr_ctl_domain *live,
+                                    bool saves,
+                                    const struct kmr_ctl_conversion *conversion)
 {
     char *reason = NULL;
 
     if (conversion->hardware->len > 0) {
-        return g_strdup_printf("its hardware changes (%s)",
-                               conversion->hardware->str);
+        return kmr_ctl_text("its hardware changes (%s)",
+                            conversion->hardware->str);
     }
-    if (method == KMR_CTL_ADOPT_SAVE &&
-        kmr_ctl_transfer_save_mib(live) > KMR_SAVED_STATE_MAX_GIB << 10) {
-        return g_strdup_printf("more than %u GiB of memory cannot be restored "
-                               "in time",
-                               KMR_SAVED_STATE_MAX_GIB);
+    if (saves && live->memory_bytes > (uint64_t)KMR_SAVED_STATE_MAX_GIB << 30) {
+        return kmr_ctl_text("more than %u GiB of memory cannot be restored "
+                            "in time",
+                            KMR_SAVED_STATE_MAX_GIB);
     }
     /* Undoing a live migration needs the space of a save, too. */
     CATCH(&reason, kmr_ctl_transfer_save_check_domain(live));
-    return reason;
+    return kmr_ctl_keep(reason, g_free);
 }
 
-/* Sets `ret_reason` if the method is worse than the one that was asked for. */
 static enum kmr_ctl_adopt_method choose_method(
-    xmlDoc *live, const struct kmr_ctl_args *args,
-    const struct kmr_ctl_conversion *conversion, char **ret_reason)
+    struct planning *planning, const struct kmr_ctl_conversion *conversion)
 {
-    bool save = kmr_ctl_command_flag(args, "--save");
-    g_autofree char *obstacle =
-        save ? NULL : kmr_ctl_transfer_live_obstacle(live);
-    enum kmr_ctl_adopt_method method =
-        save || obstacle ? KMR_CTL_ADOPT_SAVE : KMR_CTL_ADOPT_MIGRATE;
+    bool wants_save = kmr_ctl_command_flag(planning->args, "--save");
+    const char *obstacle =
+        wants_save ? NULL : kmr_ctl_transfer_live_obstacle(planning->live);
+    bool saves = wants_save || obstacle;
 
-    if ((*ret_reason = reason_to_reboot(live, method, conversion))) {
+    planning->reason = reason_to_reboot(planning->live, saves, conversion);
+    if (planning->reason) {
         return KMR_CTL_ADOPT_BOOT;
     }
-    *ret_reason = g_steal_pointer(&obstacle);
-    return method;
+    planning->reason = obstacle;
+    return saves ? KMR_CTL_ADOPT_SAVE : KMR_CTL_ADOPT_MIGRATE;
 }
 
-/*
- * Converts the domain, and prints the changes. `live` is NULL if the guest
- * boots anyway. Returns the XML, or NULL, and the results of choose_method().
- */
-static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
-                     const struct kmr_ctl_args *args,
-                     enum kmr_ctl_adopt_method *ret_method, char **ret_reason)
+/* Chooses the method, and converts the XML that fits it. */
+static struct kmr_ctl_conversion convert(struct planning *planning)
 {
-    bool allow_guest_changes =
-        kmr_ctl_command_flag(args, "--allow-guest-changes");
-    struct kmr_ctl_conversion conversion =
-        kmr_ctl_convert(live ? live : next, replicated, allow_guest_changes);
-    char *xml;
+    bool replicated = planning->transfer->replicated;
+    bool allowed =
+        kmr_ctl_command_flag(planning->args, "--allow-guest-changes");
 
-    *ret_method = live ? choose_method(live, args, &conversion, ret_reason)
-                       : KMR_CTL_ADOPT_BOOT;
-    if (live && *ret_method == KMR_CTL_ADOPT_BOOT) {
+    if (planning->live) {
+        struct kmr_ctl_conversion conversion =
+            kmr_ctl_convert(planning->live->root->doc, replicated, allowed);
+
+        planning->plan->method = choose_method(planning, &conversion);
+        if (planning->plan->method != KMR_CTL_ADOPT_BOOT) {
+            return conversion;
+        }
         kmr_ctl_convert_clear(&conversion);
-        conversion = kmr_ctl_convert(next, replicated, allow_guest_changes);
     }
-    xml = kmr_ctl_convert_report(&conversion, allow_guest_changes, args);
-    kmr_ctl_convert_clear(&conversion);
-    return xml;
+    planning->plan->method = KMR_CTL_ADOPT_BOOT;
+    return kmr_ctl_convert(planning->next->root->doc, replicated, allowed);
 }
 
-/* Gets the disks and NICs of the running domain, as a text to g_free(). */
-static kmr_err read_backends(const char *vm, char **ret_text)
+/* Gets the disks and NICs of the running domain. */
+static kmr_err read_backends(const char *vm, const char **ret_text)
 {
     struct kmr_ctl_domain *domain = NULL;
 
@@ -185,8 +187,30 @@ static kmr_err read_backends(const char *vm, char **ret_text)
     kmr_xml_drop_all(domain->root,
                      "*[not(self::devices)] | "
                      "devices/*[not(self::disk or self::interface)]");
-    *ret_text = g_strdup(kmr_ctl_domain_dump(domain));
+    *ret_text = kmr_ctl_domain_dump(domain);
     return 0;
+}
+
+static kmr_err read_domains(struct planning *planning)
+{
+    const char *vm = planning->vm->name;
+
+    TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_NEXT_BOOT, &planning->next));
+    planning->transfer->libvirt_xml =
+        kmr_xml_dump(planning->next->root->doc, "UTF-8");
+    if (!planning->transfer->running ||
+        kmr_ctl_command_flag(planning->args, "--reboot")) {
+        return 0;
+    }
+    TRY(read_backends(vm, &planning->plan->backends));
+    TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_MIGRATABLE,
+                                  &planning->live));
+    if (!planning->next->tpm_image) {
+        return 0;
+    }
+    /* `virsh edit` can name a volume for the TPM's state without a reboot. */
+    kmr_domxml_tpm_add_image(planning->live->root, planning->next->root, false);
+    return kmr_ctl_domain_refresh(planning->live);
 }
 
 static enum kmr_ctl_storage choose_storage(const struct kmr_ctl_args *args,
@@ -203,163 +227,228 @@ static enum kmr_ctl_storage choose_storage(const struct kmr_ctl_args *args,
                : kmr_ctl_storage_mode_choose(domain);
 }
 
-static kmr_err build_definition(const struct kmr_ctl_operation *op,
-                                struct kmr_ctl_transfer *transfer,
-                                struct kmr_ctl_adopt_plan *plan,
-                                char **ret_reason)
+static kmr_err build_definition(struct planning *planning)
 {
-    const struct kmr_ctl_args *args = op->args;
-    const char *vm = transfer->vm;
+    struct kmr_ctl_transfer *transfer = planning->transfer;
+    struct kmr_ctl_definition *definition =
+        g_new0(struct kmr_ctl_definition, 1);
     g_autoptr(GString) chain = g_string_new(NULL);
-    struct kmr_ctl_domain *next = NULL, *live = NULL;
 
-    TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_NEXT_BOOT, &next));
-    if (transfer->running && !kmr_ctl_command_flag(args, "--reboot")) {
-        TRY(read_backends(vm, &plan->backends));
-        TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_MIGRATABLE, &live));
+    planning->plan->definition = definition;
+    TRY(kmr_ctl_backing_chain_complete(planning->next, chain));
+    definition->vm = g_strdup(transfer->vm);
+    definition->storage =
+        choose_storage(planning->args,
+                       planning->live ? planning->live : planning->next);
+    transfer->replicated = definition->storage == KMR_CTL_STORAGE_REPLICATED;
+    transfer->reserved = definition->storage == KMR_CTL_STORAGE_RESERVED;
+    if (transfer->replicated) {
+        definition->origin = g_strdup(planning->vm->node);
     }
-    /* `virsh edit` can name a volume for the TPM's state without a reboot. */
-    if (live && next->tpm_image) {
-        kmr_domxml_tpm_add_image(live->root, next->root, false);
-        TRY(kmr_ctl_domain_refresh(live));
-    }
-    xmlDoc *live_doc = live ? live->root->doc : NULL;
+    struct kmr_ctl_conversion conversion = convert(planning);
 
-    transfer->libvirt_xml = kmr_xml_dump(next->root->doc, "UTF-8");
-    TRY(kmr_ctl_backing_chain_complete(next, chain));
-    plan->definition = g_new0(struct kmr_ctl_definition, 1);
-    plan->definition->storage = choose_storage(args, live ? live : next);
-    transfer->replicated =
-        plan->definition->storage == KMR_CTL_STORAGE_REPLICATED;
-    transfer->reserved = plan->definition->storage == KMR_CTL_STORAGE_RESERVED;
-    plan->definition->vm = g_strdup(vm);
-    plan->definition->xml =
-        convert(live_doc, next->root->doc, transfer->replicated, args,
-                &plan->method, ret_reason);
-    plan->pause_s =
-        kmr_ctl_transfer_save_pause_s(live_doc,
-                                      plan->method == KMR_CTL_ADOPT_MIGRATE);
     /* A guest that keeps running has the chain that its QEMU has open. */
-    if (plan->method != KMR_CTL_ADOPT_BOOT || chain->len == 0) {
-        return 0;
+    if (planning->plan->method == KMR_CTL_ADOPT_BOOT && chain->len > 0) {
+        planning->has_new_chain = true;
+        fputs(chain->str, stdout);
     }
-    fputs(chain->str, stdout);
-    return plan->definition->xml ? kmr_ctl_backing_chain_confirm(op) : 0;
-}
-
-/* ---- The plan ---- */
-
-/* Says what happens to the guest. A `reason` means that this needs consent. */
-static kmr_err announce_method(const struct kmr_ctl_operation *op,
-                               const struct kmr_ctl_adopt_plan *plan,
-                               bool running, const char *reason)
-{
-    bool saves = plan->method == KMR_CTL_ADOPT_SAVE;
-
-    if (reason) {
-        printf("The guest %s, because %s.\n",
-               saves ? "cannot be migrated live" : "has to reboot", reason);
-        kmr_ctl_operation_asks_for(op->args, saves ? "--save" : "--reboot");
-    }
-    if (plan->method != KMR_CTL_ADOPT_BOOT) {
-        kmr_ctl_transfer_save_announce(plan->pause_s, !saves);
-    } else if (!reason) {
-        puts(running ? "The guest is shut down, and boots again."
-                     : "The guest boots.");
-    }
-    if (!reason || op->dry_run ||
-        kmr_ctl_command_confirm(saves ? "Pause" : "Reboot", op->vm.name)) {
-        return 0;
-    }
-    return kmr_ctl_fail(-ECANCELED, "%s was not adopted; to allow %s",
-                        op->vm.name,
-                        saves ? "the pause, add --save"
-                              : "the reboot, add --reboot");
-}
-
-kmr_err kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
-                           struct kmr_ctl_transfer *transfer,
-                           struct kmr_ctl_adopt_plan *plan)
-{
-    const char *vm = op->vm.name, *node = op->vm.node;
-    g_autofree char *reason = NULL, *replaced = NULL, *id = NULL;
-    int err;
-
-    puts("Checking the domain");
-    TRY(inspect_domain(transfer, node));
-    TRY(check_cluster(&op->vm, &replaced, &id));
-    TRY(kmr_ctl_transfer_save_check(transfer));
-    TRY(build_definition(op, transfer, plan, &reason));
-    if (!plan->definition->xml) {
+    definition->xml =
+        kmr_ctl_convert_report(&conversion,
+                               kmr_ctl_command_flag(planning->args,
+                                                    "--allow-guest-changes"),
+                               planning->args);
+    kmr_ctl_convert_clear(&conversion);
+    if (!definition->xml) {
         return kmr_ctl_fail(
             -EINVAL,
-            "%s cannot be adopted; fix the errors above, and try again", vm);
+            "%s cannot be adopted; fix the errors above, and try again",
+            transfer->vm);
     }
-    if (transfer->replicated) {
-        plan->definition->origin = g_strdup(node);
-    } else if (transfer->reserved &&
-               (err = kmr_ctl_reservation_run("show", plan->definition->xml))) {
-        return err;
+    if (transfer->reserved) {
+        TRY(kmr_ctl_reservation_run("show", definition->xml));
     }
-    TRY(kmr_ctl_definition_pin(plan->definition, NULL));
-    TRY(kmr_ctl_definition_validate(plan->definition));
-    TRY(kmr_ctl_definition_pin_check_tpm(plan->definition->domain));
-    TRY(kmr_ctl_definition_conflict_check(op->vm.cluster.config,
-                                          plan->definition));
-    puts("Checking the nodes");
-    TRY(kmr_ctl_precondition_require(KMR_CTL_OCCASION_ADOPT, vm,
-                                     plan->definition->storage ==
-                                         KMR_CTL_STORAGE_SHARED));
+    TRY(kmr_ctl_definition_pin(definition, NULL));
+    TRY(kmr_ctl_definition_validate(definition));
+    return kmr_ctl_definition_pin_check_tpm(definition->domain);
+}
+
+static kmr_err check_hosts(const struct planning *planning)
+{
+    const struct kmr_ctl_vm *vm = planning->vm;
+    struct kmr_ctl_adopt_plan *plan = planning->plan;
+
     plan->provision = (struct kmr_ctl_provision){
         .xml = plan->definition->xml,
-        .hosts = kmr_ctl_nodes_hosts(op->vm.cluster.config, op->vm.name),
-        .source = node,
-        .replicated = transfer->replicated,
+        .hosts = kmr_ctl_nodes_hosts(vm->cluster.config, vm->name),
+        .source = vm->node,
+        .replicated = planning->transfer->replicated,
         /* A release that is undone has left its replicas on the hosts. */
-        .keep_data = op->vm.unfinished.kind && op->vm.generation > 0,
+        .keep_data = vm->unfinished.kind && vm->generation > 0,
     };
     TRY(kmr_ctl_provision(&plan->provision));
-    TRY(kmr_ctl_checksum_compare(plan->provision.hosts, plan->definition,
-                                 NULL));
-    if (plan->method != KMR_CTL_ADOPT_BOOT && !transfer->transient) {
-        TRY(kmr_ctl_pending_changes_check(op));
+    return kmr_ctl_checksum_compare(plan->provision.hosts, plan->definition,
+                                    NULL);
+}
+
+/* ---- The effects ---- */
+
+static void summarize(const struct planning *planning)
+{
+    const char *vm = planning->vm->name, *name = kmr_ctl_domain_name(vm);
+
+    kmr_ctl_plan_summarize(
+        planning->effects, "%s becomes the resource %s-clone, with %s disks.",
+        name,
+        kmr_ctl_vm_resource_choose_id(planning->vm->cluster.config, vm,
+                                      planning->former),
+        kmr_ctl_definition_storage_name(planning->plan->definition->storage));
+    kmr_ctl_plan_note(
+        planning->effects, "libvirt's definition is removed.%s",
+        planning->transfer->autostart
+            ? " The cluster starts the VM in place of libvirt's autostart."
+            : "");
+    if (!g_str_equal(name, vm)) {
+        kmr_ctl_plan_note(
+            planning->effects,
+            "Files and messages call it %s. Commands take either name.", vm);
     }
-    printf("Plan: %s becomes the resource %s-clone, with %s disks.\n"
-           "libvirt's definition is removed.%s\n",
-           kmr_ctl_domain_name(vm), id,
-           transfer->replicated ? "replicated"
-           : transfer->reserved ? "reserved"
-                                : "shared",
-           transfer->autostart
-               ? " The cluster starts the VM in place of libvirt's autostart."
-               : "");
-    if (strcmp(kmr_ctl_domain_name(vm), vm) != 0) {
-        printf("Files and messages call it %s. Commands take either name.\n",
-               vm);
+}
+
+static kmr_err try_adoption(xmlNode *config, const void *vm)
+{
+    const char **losses = NULL;
+
+    return kmr_ctl_virtual_domain_try_adoption(config, vm, &losses);
+}
+
+/* The placeholder keeps the dependents running, even if the guest reboots. */
+static kmr_err plan_resource(const struct planning *planning)
+{
+    const struct kmr_ctl_vm *vm = planning->vm;
+    const char **losses = NULL;
+    xmlNode *config;
+
+    KMR_CTL_PLAN(planning->effects, KMR_CTL_CONFIGURE, .vm = vm->name,
+                 .live = true, .edit = try_adoption, .data = vm,
+                 .replaces = planning->former);
+    KMR_CTL_PLAN(planning->effects, KMR_CTL_BOOT, .vm = vm->name, .live = true,
+                 .node = vm->node);
+    if (!planning->former) {
+        return 0;
     }
-    if ((transfer->virtual_domain = replaced)) {
-        printf("The clone replaces the VirtualDomain resource %s, and gets its "
-               "constraints.\n",
-               replaced);
+    TRY(kmr_ctl_cluster_edit(&vm->cluster, &config));
+    TRY(kmr_ctl_virtual_domain_try_adoption(config, vm, &losses));
+    kmr_ctl_plan_note(planning->effects,
+                      "The clone replaces the VirtualDomain resource %s, and "
+                      "gets its constraints and settings.",
+                      planning->former);
+    KMR_INFO_EACH(loss, losses) {
+        kmr_ctl_plan_note(planning->effects, "%s", loss);
     }
+    return 0;
+}
+
+static void plan_boot(const struct planning *planning)
+{
+    const char *vm = planning->vm->name;
+
+    if (planning->has_new_chain) {
+        kmr_ctl_backing_chain_plan(planning->effects, vm);
+    }
+    if (!planning->reason) {
+        kmr_ctl_plan_note(planning->effects,
+                          planning->transfer->running
+                              ? "The guest is shut down, and boots again."
+                              : "The guest boots.");
+        return;
+    }
+    KMR_CTL_PLAN(planning->effects, KMR_CTL_RISK, .option = "--reboot",
+                 .text = kmr_ctl_text("The guest has to reboot, because %s.",
+                                      planning->reason),
+                 .refusal = kmr_ctl_text(
+                     "%s was not adopted; to allow the reboot, add --reboot",
+                     vm));
+}
+
+static kmr_err plan_pause(const struct planning *planning)
+{
+    const char *vm = planning->vm->name;
+    const struct kmr_ctl_adopt_plan *plan = planning->plan;
+
+    /* An adoption that undoes a release has no other way back, and cannot ask. */
+    if (!planning->transfer->transient) {
+        TRY(kmr_ctl_pending_changes_plan(planning->effects, vm,
+                                         !plan->provision.keep_data));
+    }
+    if (planning->reason) {
+        KMR_CTL_PLAN(
+            planning->effects, KMR_CTL_RISK, .option = "--save",
+            .text =
+                kmr_ctl_text("The guest cannot be migrated live, because %s.",
+                             planning->reason),
+            .refusal = kmr_ctl_text(
+                "%s was not adopted; to allow the pause, add --save", vm));
+    }
+    kmr_ctl_plan_note(planning->effects, "%s",
+                      kmr_ctl_transfer_save_describe_pause(
+                          planning->live,
+                          plan->method == KMR_CTL_ADOPT_MIGRATE));
+    return 0;
+}
+
+kmr_err kmr_ctl_adopt_plan(struct kmr_ctl_operation *op,
+                           struct kmr_ctl_transfer *transfer,
+                           struct kmr_ctl_adopt_plan *plan,
+                           struct kmr_ctl_plan *effects)
+{
+    const struct kmr_ctl_vm *vm = &op->vm;
+    struct planning planning = { .vm = vm,
+                                 .args = op->args,
+                                 .transfer = transfer,
+                                 .plan = plan,
+                                 .effects = effects };
+
+    puts("Checking the domain");
+    TRY(inspect_domain(transfer, vm->node));
+    TRY(check_cluster(vm, &planning.former));
+    transfer->virtual_domain = planning.former;
+    TRY(kmr_ctl_transfer_save_check(transfer));
+    TRY(read_domains(&planning));
+    TRY(build_definition(&planning));
+    KMR_CTL_PLAN(effects, KMR_CTL_DEFINE, .vm = vm->name,
+                 .xml = plan->definition->xml);
+    /* The hosts' checks would advise deleting an image of another VM. */
+    TRY(kmr_ctl_judge_plan(&vm->cluster, effects, true, NULL));
+    summarize(&planning);
+    TRY(plan_resource(&planning));
+    puts("Checking the nodes");
+    TRY(check_hosts(&planning));
+    op->occasion = KMR_CTL_OCCASION_ADOPT;
+    op->shared = plan->definition->storage == KMR_CTL_STORAGE_SHARED;
+    op->question = "Adopt";
     if (transfer->running) {
-        kmr_ctl_estimate_briefly(vm, transfer->replicated);
+        kmr_ctl_estimate_briefly(vm->name, transfer->replicated);
     }
-    return announce_method(op, plan, transfer->running, reason);
+    if (plan->method != KMR_CTL_ADOPT_BOOT) {
+        return plan_pause(&planning);
+    }
+    plan_boot(&planning);
+    return 0;
 }
 
 /* After a snapshot, for example, the planned definition has outdated images. */
 kmr_err kmr_ctl_adopt_plan_check(const struct kmr_ctl_adopt_plan *plan,
                                  const struct kmr_ctl_transfer *transfer)
 {
-    g_autofree char *xml = NULL, *backends = NULL;
+    const char *backends = NULL;
     struct kmr_ctl_domain *next = NULL;
 
     TRY(kmr_ctl_local_domain_read(transfer->vm, KMR_CTL_VIEW_NEXT_BOOT, &next));
     if (plan->backends) {
         TRY(read_backends(transfer->vm, &backends));
     }
-    xml = kmr_xml_dump(next->root->doc, "UTF-8");
+    g_autofree char *xml = kmr_xml_dump(next->root->doc, "UTF-8");
+
     if (g_strcmp0(xml, transfer->libvirt_xml) != 0 ||
         g_strcmp0(backends, plan->backends) != 0) {
         return kmr_ctl_fail(

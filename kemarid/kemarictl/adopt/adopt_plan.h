@@ -19,20 +19,18 @@ enum kmr_ctl_adopt_method {
 struct kmr_ctl_adopt_plan {
     struct kmr_ctl_definition *definition; /* The caller frees it. */
     struct kmr_ctl_provision provision;
-    char *backends; /* as planned, if the guest runs; the caller frees it */
+    const char *backends; /* as planned, if the guest runs */
     enum kmr_ctl_adopt_method method;
-    unsigned pause_s; /* an estimate, unless the guest boots */
 };
 
 /*
- * Checks the domain on this node and all hosts, prints the plan, and asks for
- * consent if the guest has to be saved or to reboot. Fills in `transfer` and
- * `plan`, and changes nothing else. Returns 0, or -errno and a message to
- * g_free().
+ * Checks the domain on this node and all hosts, and adds the adoption to
+ * `effects`. Fills in `transfer` and `plan`, and changes nothing else.
  */
-kmr_err kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
+kmr_err kmr_ctl_adopt_plan(struct kmr_ctl_operation *op,
                            struct kmr_ctl_transfer *transfer,
-                           struct kmr_ctl_adopt_plan *plan);
+                           struct kmr_ctl_adopt_plan *plan,
+                           struct kmr_ctl_plan *effects);
 
 /* Fails if another program has changed the domain since it was planned. */
 kmr_err kmr_ctl_adopt_plan_check(const struct kmr_ctl_adopt_plan *plan,

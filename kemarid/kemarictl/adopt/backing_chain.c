@@ -12,6 +12,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/scratch.h"
 #include "storage/image.h"
 
 #define DEPTH_MAX 200 /* libvirt's limit */
@@ -126,20 +127,14 @@ kmr_err kmr_ctl_backing_chain_complete(struct kmr_ctl_domain *domain,
     return kmr_ctl_domain_refresh(domain);
 }
 
-kmr_err kmr_ctl_backing_chain_confirm(const struct kmr_ctl_operation *op)
+void kmr_ctl_backing_chain_plan(struct kmr_ctl_plan *plan, const char *vm)
 {
-    if (kmr_ctl_command_flag(op->args, KMR_CTL_BACKING_CHAIN_ALLOW)) {
-        return 0;
-    }
-    puts("Only the images' headers name this chain, and a compromised guest "
-         "can change those. The guest can read each base, and each host gets "
-         "a copy.");
-    kmr_ctl_operation_asks_for(op->args, KMR_CTL_BACKING_CHAIN_ALLOW);
-    return op->dry_run ||
-                   kmr_ctl_command_confirm("Trust this chain of", op->vm.name)
-               ? 0
-               : kmr_ctl_fail(-ECANCELED,
-                              "%s was not adopted; if the chain is right, "
-                              "add " KMR_CTL_BACKING_CHAIN_ALLOW,
-                              op->vm.name);
+    KMR_CTL_PLAN(plan, KMR_CTL_RISK, .option = KMR_CTL_BACKING_CHAIN_ALLOW,
+                 .text = "Only the images' headers name the backing chain, and "
+                         "a compromised guest can change those. The guest can "
+                         "read each base, and each host gets a copy.",
+                 .refusal =
+                     kmr_ctl_text("%s was not adopted; if the chain is "
+                                  "right, add " KMR_CTL_BACKING_CHAIN_ALLOW,
+                                  vm));
 }

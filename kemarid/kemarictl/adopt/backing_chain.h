@@ -12,7 +12,7 @@
 #include <glib.h>
 
 #include "kemarictl/disk/domain.h"
-#include "kemarictl/run/operation.h"
+#include "kemarictl/guard/plan.h"
 #include "kemarictl/util/error.h"
 
 #define KMR_CTL_BACKING_CHAIN_ALLOW "--allow-backing-chain"
@@ -24,7 +24,7 @@
 kmr_err kmr_ctl_backing_chain_complete(struct kmr_ctl_domain *domain,
                                        GString *report);
 
-/* Gets the consent to a printed report. Follows error.h. */
-kmr_err kmr_ctl_backing_chain_confirm(const struct kmr_ctl_operation *op);
+/* Makes the plan to adopt `vm` ask for the consent to a printed report. */
+void kmr_ctl_backing_chain_plan(struct kmr_ctl_plan *plan, const char *vm);
 
 #endif

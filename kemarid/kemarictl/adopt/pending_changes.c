@@ -2,9 +2,6 @@
 /* Compares a domain's live XML with that of its next boot. */
 #include "kemarictl/adopt/pending_changes.h"
 
-#include <errno.h>
-#include <stdio.h>
-
 #include <glib.h>
 
 #include "hypervisor/domxml_tpm.h"
@@ -83,45 +80,37 @@ static void add_missing(GString *text, char sign, const GPtrArray *list,
         const char *part = list->pdata[i];
 
         if (!g_ptr_array_find_with_equal_func(other, part, g_str_equal, NULL)) {
-            g_string_append_printf(text, "  %c %s\n", sign, part);
+            g_string_append_printf(text, "\n  %c %s", sign, part);
         }
     }
 }
 
-kmr_err kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op)
+kmr_err kmr_ctl_pending_changes_plan(struct kmr_ctl_plan *plan, const char *vm,
+                                     bool asks)
 {
-    const char *vm = op->vm.name;
     struct kmr_ctl_domain *running = NULL, *defined = NULL;
-    g_autoptr(GPtrArray) live = NULL, next = NULL;
-    g_autoptr(GString) text = g_string_new(NULL);
 
     TRY(read_domain(vm, NULL, &running));
     TRY(read_domain(vm, "--inactive", &defined));
     drop_choices(running->root, defined->root);
-    live = list_parts(running->root);
-    next = list_parts(defined->root);
-    add_missing(text, '-', live, next);
-    add_missing(text, '+', next, live);
-    if (text->len == 0) {
+    g_autoptr(GPtrArray) live = list_parts(running->root);
+    g_autoptr(GPtrArray) next = list_parts(defined->root);
+    g_autoptr(GString) lines = g_string_new(NULL);
+
+    add_missing(lines, '-', live, next);
+    add_missing(lines, '+', next, live);
+    if (lines->len == 0) {
         return 0;
     }
-    printf("These changes are pending for the next boot, and would be "
-           "dropped:\n%s",
-           text->str);
-    /* An adoption that undoes a release has no other way back. */
-    if ((op->vm.unfinished.kind && op->vm.generation > 0) ||
-        kmr_ctl_command_flag(op->args, KMR_CTL_PENDING_CHANGES_DROP)) {
-        return 0;
-    }
-    kmr_ctl_operation_asks_for(op->args, "--reboot");
-    kmr_ctl_operation_asks_for(op->args, KMR_CTL_PENDING_CHANGES_DROP);
-    if (op->dry_run ||
-        kmr_ctl_command_confirm("Drop the pending changes of", vm)) {
-        return 0;
-    }
-    return kmr_ctl_fail(
-        -ECANCELED,
-        "%s was not adopted; to apply its pending changes, add --reboot; to "
-        "give them up, add " KMR_CTL_PENDING_CHANGES_DROP,
-        vm);
+    KMR_CTL_PLAN(
+        plan, asks ? KMR_CTL_RISK : KMR_CTL_NOTE,
+        .option = "--reboot " KMR_CTL_PENDING_CHANGES_DROP,
+        .text = kmr_ctl_text("These changes are pending for the next "
+                             "boot, and would be dropped:%s",
+                             lines->str),
+        .refusal = kmr_ctl_text(
+            "%s was not adopted; to apply its pending changes, add "
+            "--reboot; to give them up, add " KMR_CTL_PENDING_CHANGES_DROP,
+            vm));
+    return 0;
 }

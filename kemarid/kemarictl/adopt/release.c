@@ -11,14 +11,15 @@
 
 #include <glib.h>
 
-#include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/adopt/transfer_back.h"
 #include "kemarictl/adopt/transfer_live.h"
 #include "kemarictl/adopt/transfer_save.h"
+#include "kemarictl/util/interrupt.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/domain.h"
@@ -26,7 +27,6 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
-#include "kemarictl/util/interrupt.h"
 
 #define STANDBY_TIMEOUT_MS 180000u
 
@@ -35,7 +35,7 @@ struct release {
     bool done;      /* An interrupted command has left only its record. */
     char *live_xml; /* the domain in which the guest resumes, or NULL */
     bool migrates;  /* It gets there by a live migration, and not a save. */
-    char *devices;  /* those of the running domain, before the migration */
+    const char *devices; /* those of the running domain, before the migration */
 };
 
 /* ---- The plan ---- */
@@ -45,39 +45,39 @@ kmr_err kmr_ctl_release_open(struct kmr_ctl_operation *op,
                              struct kmr_ctl_local_domain *ret_domain)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    int err;
 
     if (op->resuming && strcmp(vm->unfinished.node, vm->node) != 0) {
         return kmr_ctl_operation_refuse(op);
     }
     transfer->vm = vm->name;
-    err = kmr_ctl_transfer_open(&vm->cluster, transfer, vm->node);
+    TRY(kmr_ctl_transfer_open(&vm->cluster, transfer, vm->node));
     op->resuming = transfer->libvirt_xml;
-    if (err) {
-        return err;
-    }
     return kmr_ctl_local_domain_get(vm->name, ret_domain);
+}
+
+void kmr_ctl_release_plan_rest(struct kmr_ctl_plan *plan, const char *vm)
+{
+    KMR_CTL_PLAN(plan, KMR_CTL_CONFIGURE, .vm = vm, .live = true,
+                 .urgent = true);
 }
 
 kmr_err kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm)
 {
-    return !vm->has_site
-               ? 0
-               : kmr_ctl_fail(
-                     -EBUSY,
-                     "%s has a second site, and this one is %s; first see "
-                     "\"Removing the second site\" in the manual",
-                     vm->name, kmr_ctl_site_record_role(&vm->site));
+    if (!vm->has_site) {
+        return 0;
+    }
+    return kmr_ctl_fail(-EBUSY,
+                        "%s has a second site, and this one is %s; first see "
+                        "\"Removing the second site\" in the manual",
+                        vm->name, kmr_ctl_site_record_role(&vm->site));
 }
 
 /* Requires that this node has the guest or, if that is stopped, its data. */
-static kmr_err check_cluster(struct kmr_ctl_vm *vm, char **ret_former)
+static kmr_err check_cluster(struct kmr_ctl_vm *vm)
 {
-    unsigned needs = KMR_CTL_NEEDS_DEFINITION |
-                     (vm->has_resource ? KMR_CTL_NEEDS_RESOURCE : 0);
-    int err;
-
-    TRY(kmr_ctl_vm_require(vm, needs));
+    TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION |
+                                   (vm->has_resource ? KMR_CTL_NEEDS_RESOURCE
+                                                     : 0)));
     TRY(kmr_ctl_release_check_site(vm));
     if (!vm->primary[0] && (vm->resource.enabled || vm->resource.active)) {
         return kmr_ctl_fail(
@@ -90,12 +90,7 @@ static kmr_err check_cluster(struct kmr_ctl_vm *vm, char **ret_former)
         return kmr_ctl_fail(-EIO, "%s is not released: %s", vm->name,
                             vm->pair->verify.mismatch);
     }
-    err = kmr_ctl_vm_check_images(vm);
-    err = err ? err : kmr_ctl_virtual_domain_check(vm, ret_former);
-    return err || !vm->resource.enabled || *ret_former
-               ? err
-               : kmr_ctl_vm_resource_check_dependents(vm->cluster.config,
-                                                      vm->resource.id);
+    return kmr_ctl_vm_check_images(vm);
 }
 
 static kmr_err check_domain(const struct kmr_ctl_definition *definition,
@@ -104,7 +99,6 @@ static kmr_err check_domain(const struct kmr_ctl_definition *definition,
     const char *vm = definition->vm;
     bool is_config = definition->file &&
                      g_str_has_prefix(definition->file, "/etc/libvirt/qemu/");
-    int saved;
 
     if (domain->persistent && !is_config) {
         return kmr_ctl_fail(-EEXIST,
@@ -117,89 +111,66 @@ static kmr_err check_domain(const struct kmr_ctl_definition *definition,
         return kmr_ctl_fail(-EBUSY, "%s is paused; see: kemarictl status %s",
                             vm, vm);
     }
-    saved = kmr_ctl_local_domain_is(vm, "--with-managed-save");
-    return saved <= 0
-               ? saved
-               : kmr_ctl_fail(-ESTALE,
-                              "libvirt would restore an old managed save "
-                              "of %s; run: virsh managedsave-remove %s",
-                              vm, kmr_ctl_domain_word(vm));
+    int saved = kmr_ctl_local_domain_is(vm, "--with-managed-save");
+
+    if (saved > 0) {
+        return kmr_ctl_fail(-ESTALE,
+                            "libvirt would restore an old managed save "
+                            "of %s; run: virsh managedsave-remove %s",
+                            vm, kmr_ctl_domain_word(vm));
+    }
+    return saved;
 }
 
 /*
- * Sets the definition for libvirt. It uses libvirt's default emulator, or
- * Kemari's if only that has the machine type.
+ * Returns the definition for libvirt, to g_free(). It uses libvirt's default
+ * emulator, or Kemari's if only that has the machine type.
  */
-static kmr_err prepare_definition(struct release *release, const char *xml)
+static char *plan_definition(struct kmr_ctl_plan *plan,
+                             const struct kmr_ctl_domain *defined)
 {
-    struct kmr_domxml_error error = { 0 };
-    struct kmr_domxml *dom;
-    xmlNode *root, *emulator;
-    char machine[64];
-    int err = kmr_domxml_read_text(xml, strlen(xml), release->transfer.vm, &dom,
-                                   &error);
+    xmlNode *root = kmr_ctl_domain_copy(defined)->root;
+    const char *machine = kmr_ctl_xml_str(root, "os/type/@machine");
 
-    if (err) {
-        return kmr_ctl_fail(err, "%s", error.text);
+    if (!*machine) {
+        machine = "pc";
     }
-    root = xmlDocGetRootElement(kmr_domxml_doc(dom));
     if (!kmr_xml_child(root, "uuid")) {
-        xmlNewTextChild(root, NULL, BAD_CAST "uuid",
-                        BAD_CAST kmr_domxml_uuid(dom));
+        xmlNewTextChild(root, NULL, BAD_CAST "uuid", BAD_CAST defined->uuid);
     }
     kmr_domxml_tpm_remove_image(root);
-    if ((emulator = kmr_xml_find(root, "devices/emulator"))) {
-        kmr_xml_drop(emulator);
-    }
-    if (!kmr_xml_prop(kmr_xml_find(root, "os/type"), "machine", machine,
-                      sizeof(machine))) {
-        strcpy(machine, "pc");
-    }
+    kmr_xml_drop_all(root, "devices/emulator");
     if (QUIETLY(kmr_ctl_local_domain_run(
             KMR_ARGV("domcapabilities", "--machine", machine), NULL)) != 0) {
         xmlNewTextChild(kmr_xml_child(root, "devices"), NULL,
                         BAD_CAST "emulator",
                         BAD_CAST kmr_config_emulator(kmr_ctl_settings()));
-        printf("The domain keeps Kemari's emulator, because libvirt's default "
-               "lacks the machine type %s.\n",
-               machine);
+        kmr_ctl_plan_note(plan,
+                          "The domain keeps Kemari's emulator, because "
+                          "libvirt's default lacks the machine type %s.",
+                          machine);
     }
-    release->transfer.libvirt_xml = kmr_xml_dump(root->doc, "UTF-8");
-    kmr_domxml_free(dom);
-    return 0;
+    return kmr_xml_dump(root->doc, "UTF-8");
 }
 
-static kmr_err read_devices(const char *vm, char **ret_text)
+static kmr_err read_devices(const char *vm, const char **ret_text)
 {
     struct kmr_ctl_domain *domain = NULL;
 
     TRY(kmr_ctl_local_domain_read(vm, KMR_CTL_VIEW_FULL, &domain));
     kmr_xml_drop_all(domain->root,
                      "*[not(self::devices)] | devices/*/target/@state");
-    *ret_text = g_strdup(kmr_ctl_domain_dump(domain));
+    *ret_text = kmr_ctl_domain_dump(domain);
     return 0;
 }
 
-/* Chooses between a live migration and a save, and says what that means. */
-static void choose_method(struct release *release, xmlDoc *live, bool save)
-{
-    g_autofree char *obstacle =
-        save ? NULL : kmr_ctl_transfer_live_obstacle(live);
-
-    release->migrates = !save && !obstacle;
-    if (obstacle) {
-        printf("The guest cannot be migrated live, because %s.\n", obstacle);
-    }
-    kmr_ctl_transfer_save_announce(
-        kmr_ctl_transfer_save_pause_s(live, release->migrates),
-        release->migrates);
-}
-
 /*
- * Sets `live_xml`. The guest keeps its emulator until its next boot, because
- * QEMU does not promise that an older release can load a saved state.
+ * Sets `live_xml`, and chooses between a live migration and a save. The guest
+ * keeps its emulator until its next boot, because QEMU does not promise that an
+ * older release can load a saved state.
  */
-static kmr_err prepare_live(struct release *release, bool save)
+static kmr_err plan_pause(struct kmr_ctl_plan *plan, struct release *release,
+                          bool save)
 {
     const struct kmr_domxml_pair plain = {
         .role = KMR_DOMXML_PLAIN,
@@ -210,7 +181,7 @@ static kmr_err prepare_live(struct release *release, bool save)
     TRY(read_devices(release->transfer.vm, &release->devices));
     TRY(kmr_ctl_local_domain_read(release->transfer.vm, KMR_CTL_VIEW_MIGRATABLE,
                                   &live));
-    int err = kmr_ctl_transfer_save_check_domain(live->root->doc);
+    int err = kmr_ctl_transfer_save_check_domain(live);
 
     if (err) {
         return kmr_ctl_fail(err, "%s; use --reboot", kmr_ctl_last_error());
@@ -220,8 +191,58 @@ static kmr_err prepare_live(struct release *release, bool save)
         return kmr_ctl_fail(err,
                             "the live domain XML is unusable; use --reboot");
     }
-    choose_method(release, live->root->doc, save);
+    const char *obstacle = save ? NULL : kmr_ctl_transfer_live_obstacle(live);
+
+    release->migrates = !save && !obstacle;
+    if (obstacle) {
+        kmr_ctl_plan_note(plan,
+                          "The guest cannot be migrated live, because %s.",
+                          obstacle);
+    }
+    kmr_ctl_plan_note(plan, "%s",
+                      kmr_ctl_transfer_save_describe_pause(live,
+                                                           release->migrates));
     return 0;
+}
+
+static kmr_err try_release(xmlNode *config, const void *vm)
+{
+    return kmr_ctl_virtual_domain_try_release(config, vm);
+}
+
+/* The placeholder keeps the dependents running, even if the guest reboots. */
+static void plan_return(struct kmr_ctl_plan *plan, const struct kmr_ctl_vm *vm,
+                        const char *former)
+{
+    KMR_CTL_PLAN(
+        plan, KMR_CTL_CONFIGURE, .vm = vm->name, .live = true,
+        .edit = try_release, .data = vm, .replaces = vm->resource.id,
+        .heir = vm->resource.enabled ? former : NULL,
+        .text = kmr_ctl_text(
+            "Its VirtualDomain resource %s is restored with its former "
+            "settings, and gets its constraints.",
+            former));
+}
+
+/* For Pacemaker the VM stops, and takes its dependents along. */
+static void plan_removal(struct kmr_ctl_plan *plan, const struct kmr_ctl_vm *vm,
+                         bool live)
+{
+    const struct kmr_ctl_vm_resource *resource = &vm->resource;
+
+    KMR_CTL_PLAN(plan, KMR_CTL_STOP, .vm = vm->name, .live = live);
+    KMR_CTL_PLAN(plan, KMR_CTL_CONFIGURE, .vm = vm->name);
+    KMR_XML_EACH(constraint, vm->cluster.config,
+                 "constraints/*[not(starts-with(@id, 'kemari-transfer-'))]"
+                 "[(@rsc | @with-rsc | @first | @then | */resource_ref/@id)"
+                 "[.='%s' or .='%s']]",
+                 resource->id, resource->clone) {
+        kmr_ctl_plan_note(plan,
+                          kmr_xml_child(constraint, "resource_set")
+                              ? "The VM is taken out of the constraint %s."
+                              : "The constraint %s is deleted.",
+                          kmr_ctl_xml_str(constraint, "@id"));
+    }
 }
 
 static kmr_err plan(struct kmr_ctl_operation *op,
@@ -230,47 +251,61 @@ static kmr_err plan(struct kmr_ctl_operation *op,
     struct release *release = op->state;
     struct kmr_ctl_transfer *transfer = &release->transfer;
     struct kmr_ctl_vm *vm = &op->vm;
-    g_autofree char *former = NULL;
-    int err = 0;
+    const char *former = NULL;
 
-    TRY(check_cluster(vm, &former));
+    TRY(check_cluster(vm));
+    TRY(kmr_ctl_virtual_domain_check(vm, &former));
+    TRY(check_domain(vm->definition, domain));
     kmr_ctl_transfer_clear(transfer);
     transfer->replicated =
         vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
     transfer->reserved = vm->definition->storage == KMR_CTL_STORAGE_RESERVED;
     transfer->virtual_domain = transfer->transient = former;
     op->needs_node = transfer->running = domain->managed;
-    TRY(check_domain(vm->definition, domain));
-    TRY(prepare_definition(release, vm->definition->xml));
-    if (!former) {
-        transfer->autostart =
-            kmr_ctl_transfer_had_autostart(vm->cluster.config, vm->resource.id);
-    }
-    printf("Plan: %s leaves the cluster, and becomes a plain libvirt domain on "
-           "%s%s.\n",
-           vm->name, vm->node,
-           transfer->autostart ? ", with its former autostart" : "");
+    transfer->autostart =
+        !former &&
+        kmr_ctl_transfer_had_autostart(vm->cluster.config, vm->resource.id);
+    transfer->libvirt_xml = plan_definition(&op->plan, vm->definition->domain);
+    kmr_ctl_plan_summarize(
+        &op->plan,
+        "%s leaves the cluster, and becomes a plain libvirt domain on %s%s.",
+        vm->name, vm->node,
+        transfer->autostart ? ", with its former autostart" : "");
     if (domain->managed && vm->resource.enabled &&
         !kmr_ctl_command_flag(op->args, "--reboot")) {
-        err = prepare_live(release, kmr_ctl_command_flag(op->args, "--save"));
+        TRY(plan_pause(&op->plan, release,
+                       kmr_ctl_command_flag(op->args, "--save")));
     } else {
-        puts(transfer->running ? "The guest is shut down, and boots again."
-                               : "The guest stays shut off.");
+        kmr_ctl_plan_note(&op->plan,
+                          transfer->running
+                              ? "The guest is shut down, and boots again."
+                              : "The guest stays shut off.");
     }
-    if (former && !err) {
-        printf("Its VirtualDomain resource %s is restored, and gets its "
-               "constraints.\n",
-               former);
+    if (former) {
+        plan_return(&op->plan, vm, former);
+    } else {
+        plan_removal(&op->plan, vm, release->live_xml);
     }
-    return err;
+    return 0;
+}
+
+/* Returns the option of `adopt` that chooses the same storage mode again. */
+static const char *disks_option(const struct release *release)
+{
+    if (release->done) {
+        return "";
+    }
+    if (release->transfer.replicated) {
+        return " --disks=replicated";
+    }
+    return release->transfer.reserved ? " --disks=reserved" : " --disks=shared";
 }
 
 static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct release *release = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
-    struct kmr_ctl_local_domain domain = { 0 };
-    int err = 0;
+    struct kmr_ctl_local_domain domain;
 
     TRY(kmr_ctl_release_open(op, &release->transfer, &domain));
     /* A guest that still runs in the cluster needs a new plan. */
@@ -278,21 +313,19 @@ static kmr_err check(struct kmr_ctl_operation *op)
     release->done = !op->resuming && vm->unfinished.kind && !vm->definition &&
                     !vm->has_resource;
     if (op->resuming || release->done) {
-        printf("Plan: an interrupted command ends with %s in plain libvirt.\n",
-               vm->name);
+        kmr_ctl_plan_summarize(
+            &op->plan, "an interrupted command ends with %s in plain libvirt.",
+            vm->name);
+        kmr_ctl_release_plan_rest(&op->plan, vm->name);
     } else {
-        err = plan(op, &domain);
+        TRY(plan(op, &domain));
     }
     g_snprintf(op->record.undo, sizeof(op->record.undo),
-               "kemarictl adopt %s%s%s", vm->name,
-               release->done                  ? ""
-               : release->transfer.replicated ? " --disks=replicated"
-               : release->transfer.reserved   ? " --disks=reserved"
-                                              : " --disks=shared",
+               "kemarictl adopt %s%s%s", vm->name, disks_option(release),
                kmr_ctl_pair_status_network_is(vm->pair, "host-only")
                    ? " --allow-host-network"
                    : "");
-    return err;
+    return 0;
 }
 
 /* ---- Taking the guest from kemarid ---- */
@@ -326,33 +359,31 @@ static kmr_err reset_migration(const char *vm)
         "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
         "{\"tls-creds\": \"\"}}",
     };
-    int err = 0;
 
-    for (size_t i = 0; !err && i < G_N_ELEMENTS(commands); i++) {
-        err = kmr_ctl_local_domain_qmp(vm, commands[i], NULL);
+    for (size_t i = 0; i < G_N_ELEMENTS(commands); i++) {
+        TRY(kmr_ctl_local_domain_qmp(vm, commands[i], NULL));
     }
-    return err;
+    return 0;
 }
 
 /* libvirt does not know of the migration, and allows changes meanwhile. */
 static kmr_err on_migrated(void *user)
 {
     const struct release *release = user;
-    g_autofree char *devices = NULL;
-    int err = read_devices(release->transfer.vm, &devices);
+    const char *devices = NULL;
 
-    return err || g_strcmp0(devices, release->devices) == 0
-               ? err
-               : kmr_ctl_fail(
-                     -ESTALE,
-                     "another program has changed the domain %s meanwhile",
-                     release->transfer.vm);
+    TRY(read_devices(release->transfer.vm, &devices));
+    if (!g_str_equal(devices, release->devices)) {
+        return kmr_ctl_fail(
+            -ESTALE, "another program has changed the domain %s meanwhile",
+            release->transfer.vm);
+    }
+    return 0;
 }
 
 static kmr_err stop_guest(struct release *release, struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_transfer *transfer = &release->transfer;
-    int err;
 
     /* An interrupted command may have left the guest paused. */
     TRY(kmr_ctl_transfer_save_resume(vm->name, KMR_CTL_RUN_HALTED));
@@ -368,17 +399,17 @@ static kmr_err stop_guest(struct release *release, struct kmr_ctl_vm *vm)
         return kmr_ctl_transfer_back_stop(vm);
     }
     TRY(reset_migration(transfer->vm));
+    /* Even for a save, this lets the guard have its say before the pause. */
+    TRY(kmr_ctl_transfer_prepare_role(vm, transfer));
     if (!release->migrates) {
         puts("Saving the guest's memory");
-        return kmr_ctl_transfer_save(transfer, release->live_xml);
+        return kmr_ctl_transfer_save(transfer, release->live_xml, NULL, NULL);
     }
     puts("Copying the memory of the running guest");
-    err = kmr_ctl_transfer_save_live(transfer, release->live_xml, on_migrated,
-                                     release);
-    if (!err) {
-        kmr_ctl_transfer_back_resume(transfer, vm);
-    }
-    return err;
+    TRY(kmr_ctl_transfer_save(transfer, release->live_xml, on_migrated,
+                              release));
+    kmr_ctl_transfer_back_resume(transfer, vm);
+    return 0;
 }
 
 /* A clean stop leaves a second current replica, which must never boot again. */
@@ -399,8 +430,12 @@ static kmr_err give_back(struct kmr_ctl_operation *op)
     struct kmr_ctl_vm *vm = &op->vm;
     const char *name = kmr_ctl_domain_name(vm->name);
 
-    TRY(release->done ? kmr_ctl_virtual_domain_end(vm)
-                      : kmr_ctl_transfer_back_finish(op, &release->transfer));
+    if (release->done) {
+        TRY(kmr_ctl_virtual_domain_end(vm));
+    } else {
+        op->unfinished = true;
+        TRY(kmr_ctl_transfer_back_finish(vm, &release->transfer));
+    }
     printf("%s is a plain libvirt domain on %s.\n", name, vm->node);
     for (unsigned i = 0; i < vm->replica_count; i++) {
         const struct kmr_ctl_replica *other = &vm->replicas[i];
@@ -415,41 +450,54 @@ static kmr_err give_back(struct kmr_ctl_operation *op)
     return 0;
 }
 
+static kmr_err take_from_kemarid(struct release *release, struct kmr_ctl_vm *vm)
+{
+    struct kmr_ctl_transfer *transfer = &release->transfer;
+
+    TRY(kmr_ctl_virtual_domain_begin(vm, transfer, vm->definition->xml));
+    if (transfer->running) {
+        return stop_guest(release, vm);
+    }
+    if (vm->has_resource) {
+        TRY(kmr_ctl_transfer_pin(&vm->cluster, transfer, vm->node,
+                                 KMR_CTL_TRANSFER_RETURNING));
+    }
+    TRY(kmr_ctl_nvram_fetch(vm));
+    return outdate_others(vm);
+}
+
+/* Unless the guest is saved, the cluster may protect it again. */
+static void abandon(struct kmr_ctl_operation *op,
+                    struct kmr_ctl_transfer *transfer)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    struct kmr_ctl_local_domain domain;
+
+    if (QUIETLY(kmr_ctl_local_domain_get(vm->name, &domain)) != 0 ||
+        (domain.state != KMR_CTL_RUN_RUNNING &&
+         kmr_saved_state_exists(vm->name))) {
+        return;
+    }
+    op->unfinished = vm->has_resource
+                         ? QUIETLY(kmr_ctl_virtual_domain_end(vm)) != 0
+                         : transfer->virtual_domain;
+    QUIETLY(kmr_ctl_transfer_end(&vm->cluster, transfer));
+}
+
 static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct release *release = op->state;
-    struct kmr_ctl_transfer *transfer = &release->transfer;
-    struct kmr_ctl_vm *vm = &op->vm;
-    struct kmr_ctl_local_domain domain;
-    int err;
 
     if (release->done) {
         return give_back(op);
     }
-    if (transfer->running && (err = kmr_ctl_undo_space_reserve(vm->name, 0))) {
-        return err;
+    if (release->transfer.running) {
+        TRY(kmr_ctl_undo_space_reserve(op->vm.name, 0));
     }
-    err = kmr_ctl_virtual_domain_begin(vm, transfer, vm->definition->xml);
-    if (!err && transfer->running) {
-        err = stop_guest(release, vm);
-    } else if (!err) {
-        err = vm->has_resource
-                  ? kmr_ctl_transfer_pin(&vm->cluster, transfer, vm->node,
-                                         KMR_CTL_TRANSFER_RETURNING)
-                  : 0;
-        err = err ? err : kmr_ctl_nvram_fetch(vm);
-        err = err ? err : outdate_others(vm);
-    }
-    /* Unless the guest is saved, the cluster may protect it again. */
-    if (err && QUIETLY(kmr_ctl_local_domain_get(vm->name, &domain)) == 0 &&
-        (domain.state == KMR_CTL_RUN_RUNNING ||
-         !kmr_saved_state_exists(vm->name))) {
-        op->unfinished = vm->has_resource
-                             ? QUIETLY(kmr_ctl_virtual_domain_end(vm)) != 0
-                             : transfer->virtual_domain;
-        QUIETLY(kmr_ctl_transfer_end(&vm->cluster, transfer));
-    }
+    int err = take_from_kemarid(release, &op->vm);
+
     if (err) {
+        abandon(op, &release->transfer);
         return err;
     }
     return give_back(op);
@@ -461,7 +509,6 @@ static void clear(void *state)
 
     kmr_ctl_transfer_clear(&release->transfer);
     g_free(release->live_xml);
-    g_free(release->devices);
 }
 
 static const struct kmr_ctl_option options[] = {
@@ -479,6 +526,7 @@ KMR_CTL_COMMAND(release) = {
     .summary = "Give a VM on this node back to plain libvirt",
     .leaves = KMR_CTL_UNFINISHED_TRANSFER,
     .finishes = KMR_CTL_UNFINISHED_TRANSFER,
+    .declares = true,
     .state_size = sizeof(struct release),
     .check = check,
     .run = run,

@@ -18,6 +18,12 @@ kmr_err kmr_ctl_release_open(struct kmr_ctl_operation *op,
                              struct kmr_ctl_local_domain *ret_domain);
 
 /*
+ * Declares the rest of an interrupted transfer. Its guest may be paused, and so
+ * must neither wait for the guard nor be refused by it.
+ */
+void kmr_ctl_release_plan_rest(struct kmr_ctl_plan *plan, const char *vm);
+
+/*
  * Refuses a VM that has a second site, which would not learn of the transfer.
  */
 kmr_err kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm);

@@ -7,9 +7,9 @@
  * The functions follow error.h.
  */
 
-#include "kemarictl/run/operation.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/transfer.h"
+#include "kemarictl/vm/vm.h"
 
 /* Disables the VM's resource, if it has one, and waits for its stop. */
 kmr_err kmr_ctl_transfer_back_stop(struct kmr_ctl_vm *vm);
@@ -28,7 +28,7 @@ void kmr_ctl_transfer_back_resume(struct kmr_ctl_transfer *transfer,
  * Pacemaker. It fails while an enabled resource runs the guest. It prints its
  * progress, and may be repeated.
  */
-kmr_err kmr_ctl_transfer_back_finish(struct kmr_ctl_operation *op,
+kmr_err kmr_ctl_transfer_back_finish(struct kmr_ctl_vm *vm,
                                      struct kmr_ctl_transfer *transfer);
 
 #endif

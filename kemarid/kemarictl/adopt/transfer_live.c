@@ -23,7 +23,6 @@
 
 #include "common/clock.h"
 #include "common/qemu_package.h"
-#include "hypervisor/domxml.h"
 #include "hypervisor/guest_ram.h"
 #include "hypervisor/memory_use.h"
 #include "hypervisor/qmp.h"
@@ -33,9 +32,11 @@
 #include "kemarictl/adopt/ram_stream.h"
 #include "kemarictl/adopt/transfer_xml.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/local_domain.h"
@@ -50,32 +51,26 @@
 
 G_DEFINE_AUTOPTR_CLEANUP_FUNC(FILE, fclose)
 
-static uint64_t ram_bytes(xmlDoc *live)
-{
-    return kmr_domxml_size_bytes(
-        kmr_xml_child(xmlDocGetRootElement(live), "memory"));
-}
-
-char *kmr_ctl_transfer_live_obstacle(xmlDoc *live)
+const char *kmr_ctl_transfer_live_obstacle(const struct kmr_ctl_domain *live)
 {
     /* One plain file cannot stand for these kinds of memory. */
     const xmlNode *special =
-        kmr_xml_find(xmlDocGetRootElement(live),
+        kmr_xml_find(live->root,
                      "cpu/numa | numatune | memoryBacking/*[self::hugepages or "
                      "self::locked or @mode='immediate' or @type='file' or "
                      "(@mode='shared' and not(../source/@type='memfd'))]");
-    uint64_t needed_mib = (ram_bytes(live) >> 20) + RESERVE_MIB;
+    uint64_t needed_mib = (live->memory_bytes >> 20) + RESERVE_MIB;
     uint64_t free_mib = (uint64_t)kmr_proc_available_kib() >> 10;
 
     if (special) {
-        return g_strdup_printf("its memory has the setting <%s>",
-                               special->name);
+        return kmr_ctl_text("its memory has the setting <%s>", special->name);
     }
-    return free_mib >= needed_mib
-               ? NULL
-               : g_strdup_printf("that needs %" PRIu64 " MiB of this host's "
-                                 "memory, and %" PRIu64 " MiB are available",
-                                 needed_mib, free_mib);
+    if (free_mib < needed_mib) {
+        return kmr_ctl_text("that needs %" PRIu64 " MiB of this host's "
+                            "memory, and %" PRIu64 " MiB are available",
+                            needed_mib, free_mib);
+    }
+    return NULL;
 }
 
 /* ---- The migration ---- */
@@ -87,10 +82,10 @@ char *kmr_ctl_transfer_live_obstacle(xmlDoc *live)
  * a release, the guest leaves Kemari's QEMU, which has the fix.
  */
 static bool needs_one_pass(const struct kmr_ctl_transfer *transfer,
-                           xmlDoc *live)
+                           const struct kmr_ctl_domain *live)
 {
     return !kmr_ctl_transfer_goes_back(transfer) &&
-           !kmr_xml_prop_is(xmlDocGetRootElement(live), "type", "kvm");
+           !kmr_xml_prop_is(live->root, "type", "kvm");
 }
 
 static kmr_err start_migration(const char *vm, bool one_pass, int pipe_fd)
@@ -109,20 +104,17 @@ static kmr_err start_migration(const char *vm, bool one_pass, int pipe_fd)
     g_autofree char *path =
         g_strdup_printf("/proc/%d/fd/%d", (int)getpid(), pipe_fd);
     g_autofree char *domain = NULL;
-    int err = kmr_ctl_program_virsh_domain(vm, &domain);
 
-    err = err ? err
-              : kmr_ctl_program_run(KMR_ARGV("sh", "-c", "exec \"$@\" 3>\"$0\"",
-                                             path, "virsh", "--connect",
-                                             kmr_ctl_program_libvirt_uri(),
-                                             "qemu-monitor-command",
-                                             "--pass-fds=3", domain, "getfd",
-                                             "{\"fdname\": \"kemari\"}"),
-                                    NULL, TIMEOUT_MS, NULL);
-    for (size_t i = 0; !err && i < G_N_ELEMENTS(commands); i++) {
-        err = kmr_ctl_local_domain_qmp(vm, commands[i], NULL);
+    TRY(kmr_ctl_program_virsh_domain(vm, &domain));
+    TRY(kmr_ctl_program_run(
+        KMR_ARGV("sh", "-c", "exec \"$@\" 3>\"$0\"", path, "virsh", "--connect",
+                 kmr_ctl_program_libvirt_uri(), "qemu-monitor-command",
+                 "--pass-fds=3", domain, "getfd", "{\"fdname\": \"kemari\"}"),
+        NULL, TIMEOUT_MS, NULL));
+    for (size_t i = 0; i < G_N_ELEMENTS(commands); i++) {
+        TRY(kmr_ctl_local_domain_qmp(vm, commands[i], NULL));
     }
-    return err ? -EIO : 0;
+    return 0;
 }
 
 struct source {
@@ -165,17 +157,18 @@ static ssize_t read_source(void *cookie, char *data, size_t size)
 static kmr_err check_completed(const char *vm, bool one_pass)
 {
     json_auto_t *info = NULL;
-    int err = kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-migrate"), &info);
 
+    TRY(kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-migrate"), &info));
     if (one_pass && kmr_ctl_json_int(json_object_get(info, "ram"),
                                      "dirty-sync-count") > 2) {
         return kmr_ctl_fail(-ENOTSUP, "this QEMU can lose pages without KVM");
     }
-    return err || kmr_ctl_json_is(info, "status", "completed")
-               ? err
-               : kmr_ctl_fail(-EIO, "its status is '%s' %s",
-                              kmr_ctl_json_str(info, "status"),
-                              kmr_ctl_json_str(info, "error-desc"));
+    if (!kmr_ctl_json_is(info, "status", "completed")) {
+        return kmr_ctl_fail(-EIO, "its status is '%s' %s",
+                            kmr_ctl_json_str(info, "status"),
+                            kmr_ctl_json_str(info, "error-desc"));
+    }
+    return 0;
 }
 
 /* Fills the RAM and the output of `stream`. Closing the pipe cancels. */
@@ -188,7 +181,7 @@ static kmr_err migrate(const char *vm, bool one_pass,
     g_autoptr(FILE) in =
         fopencookie(&source, "r",
                     (cookie_io_functions_t){ .read = read_source });
-    int ends[2], err, split = 0;
+    int ends[2];
 
     if (!in || pipe2(ends, O_CLOEXEC) != 0) {
         return kmr_ctl_fail(-EIO, "cannot create a pipe: %s", strerror(errno));
@@ -197,21 +190,27 @@ static kmr_err migrate(const char *vm, bool one_pass,
     stream.in = in;
     fcntl(source.fd, F_SETPIPE_SZ, PIPE_BYTES);
     setvbuf(in, buffer, _IOFBF, PIPE_BYTES);
-    err = start_migration(vm, one_pass, ends[1]);
+    int err = start_migration(vm, one_pass, ends[1]);
+
     close(ends[1]);
-    if (!err) {
-        split = kmr_ctl_ram_stream_split(&stream, holder);
+    if (err) {
+        close(source.fd);
+        return err;
     }
+    err = kmr_ctl_ram_stream_split(&stream, holder);
     close(source.fd);
-    if (!err && feof(in)) {
-        err = check_completed(vm, one_pass);
+    if (feof(in)) {
+        TRY(check_completed(vm, one_pass));
     }
-    return err || !split ? err
-                         : kmr_ctl_fail(split, "%s",
-                                        source.failure ? source.failure
-                                        : split == -EBADMSG
-                                            ? "its stream has an unknown format"
-                                            : strerror(-split));
+    if (!err) {
+        return 0;
+    }
+    if (source.failure) {
+        return kmr_ctl_fail(err, "%s", source.failure);
+    }
+    return kmr_ctl_fail(err, "%s",
+                        err == -EBADMSG ? "its stream has an unknown format"
+                                        : strerror(-err));
 }
 
 /* ---- The split state ---- */
@@ -276,37 +275,43 @@ static void set_oom_score(int score)
 }
 
 /* Migrates the guest into `ram_fd` and the file `path`. */
-static kmr_err receive(struct kmr_ctl_transfer *transfer, xmlDoc *live,
-                       int ram_fd, const char *path)
+static kmr_err receive(struct kmr_ctl_transfer *transfer,
+                       const struct kmr_ctl_domain *live, int ram_fd,
+                       const char *path)
 {
     g_autoptr(FILE) file = create_file(path);
-    g_autofree char *error = NULL;
-    struct kmr_ctl_ram_stream stream = { .out = file,
-                                         .ram_bytes = ram_bytes(live) };
-    struct kmr_ctl_ram_holder holder;
-    json_t *split;
-    int err;
+    struct kmr_ctl_ram_stream stream = {
+        .out = file,
+        .ram = file ? map_new_ram(ram_fd, live->memory_bytes) : NULL,
+        .ram_bytes = live->memory_bytes,
+    };
+    json_t *split = stream.ram ? new_evidence(file, stream.ram_bytes) : NULL;
 
-    if (!file || !(stream.ram = map_new_ram(ram_fd, stream.ram_bytes)) ||
-        !(split = new_evidence(file, stream.ram_bytes))) {
+    if (!split) {
         return kmr_ctl_fail(-EIO, "cannot create %s or its memory: %s", path,
                             strerror(errno));
     }
     json_object_set_new(transfer->evidence, "split", split);
     TRY(kmr_ctl_transfer_store(transfer));
-    TRY(kmr_ctl_transfer_xml_write_head(transfer->vm, live, file));
-    holder = holder_in(split);
+    TRY(kmr_ctl_transfer_xml_write_head(transfer->vm, live->root->doc, file));
+    struct kmr_ctl_ram_holder holder = holder_in(split);
+
     kmr_memory_use_announce(getpid());
     /* If the host runs out of memory, the copy must die and not a guest. */
     set_oom_score(KMR_PROC_OOM_FIRST);
-    err = CATCH(&error, migrate(transfer->vm, needs_one_pass(transfer, live),
-                                stream, &holder));
+    int err =
+        migrate(transfer->vm, needs_one_pass(transfer, live), stream, &holder);
+
     set_oom_score(0);
-    return err ? kmr_ctl_fail(err,
-                              "the live migration of %s has failed: %s; "
-                              "to pause the guest instead, add --save",
-                              transfer->vm, g_strchomp(error))
-               : 0;
+    if (err) {
+        g_autofree char *reason = g_strdup(kmr_ctl_last_error());
+
+        return kmr_ctl_fail(err,
+                            "the live migration of %s has failed: %s; "
+                            "to pause the guest instead, add --save",
+                            transfer->vm, g_strchomp(reason));
+    }
+    return 0;
 }
 
 static kmr_err commit(const struct kmr_ctl_transfer *transfer, int ram_fd,
@@ -322,8 +327,13 @@ static kmr_err commit(const struct kmr_ctl_transfer *transfer, int ram_fd,
     struct kmr_proc qemu;
     int err = rename(scratch, path) == 0 ? 0 : -errno;
 
-    if (err || (err = kmr_proc_of_domain(NULL, vm, NULL, &qemu)) ||
-        (err = kmr_ctl_ram_holder_start(&holder, ram_fd, path, &qemu))) {
+    if (!err) {
+        err = kmr_proc_of_domain(NULL, vm, NULL, &qemu);
+    }
+    if (!err) {
+        err = kmr_ctl_ram_holder_start(&holder, ram_fd, path, &qemu);
+    }
+    if (err) {
         return kmr_ctl_fail(err, "cannot keep the memory of %s: %s", vm,
                             strerror(-err));
     }
@@ -348,15 +358,13 @@ static bool maps_tmpfs(const char *emulator)
 
 /* kemarid may choose any installed release, and a released guest keeps its. */
 static bool next_qemu_maps_tmpfs(const struct kmr_ctl_transfer *transfer,
-                                 xmlDoc *live)
+                                 const struct kmr_ctl_domain *live)
 {
     const char *configured = kmr_ctl_settings()->emulator;
-    g_autofree char *own = kmr_xml_text(
-        kmr_xml_find(xmlDocGetRootElement(live), "devices/emulator"));
     struct kmr_releases releases;
 
     if (kmr_ctl_transfer_goes_back(transfer)) {
-        return own && maps_tmpfs(own);
+        return live->emulator && maps_tmpfs(live->emulator);
     }
     if (configured[0]) {
         return maps_tmpfs(configured);
@@ -370,18 +378,28 @@ static bool next_qemu_maps_tmpfs(const struct kmr_ctl_transfer *transfer,
     return releases.count != 0;
 }
 
-kmr_err kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer,
-                                   xmlDoc *live, kmr_ctl_transfer_live_cb cb,
-                                   void *user)
+static kmr_err save_split(struct kmr_ctl_transfer *transfer,
+                          const struct kmr_ctl_domain *live,
+                          kmr_ctl_transfer_live_cb cb, void *user)
 {
     g_autofree char *scratch = kmr_saved_state_retired_path(transfer->vm);
-    int ram_fd = kmr_guest_ram_create(next_qemu_maps_tmpfs(transfer, live));
-    int err = receive(transfer, live, ram_fd, scratch);
+    KMR_CTL_FD_AUTO int ram_fd =
+        kmr_guest_ram_create(next_qemu_maps_tmpfs(transfer, live));
 
-    if (err || (err = cb(user)) || (err = commit(transfer, ram_fd, scratch))) {
+    TRY(receive(transfer, live, ram_fd, scratch));
+    TRY(cb(user));
+    return commit(transfer, ram_fd, scratch);
+}
+
+kmr_err kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer,
+                                   const struct kmr_ctl_domain *live,
+                                   kmr_ctl_transfer_live_cb cb, void *user)
+{
+    int err = save_split(transfer, live, cb, user);
+
+    if (err) {
         QUIETLY(kmr_ctl_transfer_live_abandon(transfer->vm));
     }
-    close(ram_fd);
     return err;
 }
 
@@ -439,15 +457,12 @@ static int join(struct kmr_ctl_ram_stream stream, const char *vm,
     g_autoptr(FILE) out = stream.out = fd < 0 ? NULL : fdopen(fd, "w");
     g_autoptr(FILE) in = stream.in = out ? fopen(path, "re") : NULL;
     struct stat status;
-    int err;
 
     if (!in || fstat(fileno(in), &status) != 0) {
         return -errno;
     }
-    if ((err = kmr_ctl_transfer_xml_copy_head(in, out)) ||
-        (err = kmr_ctl_ram_stream_join(&stream))) {
-        return err;
-    }
+    TRY(kmr_ctl_transfer_xml_copy_head(in, out));
+    TRY(kmr_ctl_ram_stream_join(&stream));
     if (fflush(out) != 0 || ftruncate(fd, ftello(out)) != 0) {
         return -errno;
     }

@@ -10,16 +10,15 @@
  * The functions block, and follow error.h.
  */
 
-#include <libxml/tree.h>
-
+#include "kemarictl/disk/domain.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/transfer.h"
 
 /* Runs when the guest has paused. After a failure, the guest continues. */
-typedef int (*kmr_ctl_transfer_live_cb)(void *user);
+typedef kmr_err (*kmr_ctl_transfer_live_cb)(void *user);
 
-/* Returns why the domain `live` cannot be saved so, to g_free(), or NULL. */
-char *kmr_ctl_transfer_live_obstacle(xmlDoc *live);
+/* Returns why the domain `live` cannot be saved so, or NULL. */
+const char *kmr_ctl_transfer_live_obstacle(const struct kmr_ctl_domain *live);
 
 /*
  * Saves the guest as the domain `live`, and ends its QEMU if `cb` succeeds.
@@ -27,8 +26,8 @@ char *kmr_ctl_transfer_live_obstacle(xmlDoc *live);
  * cancels the migration.
  */
 kmr_err kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer,
-                                   xmlDoc *live, kmr_ctl_transfer_live_cb cb,
-                                   void *user);
+                                   const struct kmr_ctl_domain *live,
+                                   kmr_ctl_transfer_live_cb cb, void *user);
 
 /* Returns 1 if the guest's QEMU has outlasted such a migration, or else 0. */
 kmr_err kmr_ctl_transfer_live_has_paused(const char *vm);

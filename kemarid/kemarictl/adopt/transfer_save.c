@@ -20,8 +20,6 @@
 
 #include "common/file.h"
 #include "common/loop.h"
-#include "hypervisor/domxml_disks.h"
-#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/adopt/transfer_roms.h"
@@ -32,6 +30,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/undo_space.h"
@@ -47,56 +46,45 @@
 #define DEVICES_MIB 112u /* Most of the devices' state is video memory. */
 #define PAGE_BYTES_PER_HEADER_BYTE 256u /* A page's header has 8 bytes. */
 
-uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live)
+const char *kmr_ctl_transfer_save_describe_pause(
+    const struct kmr_ctl_domain *live, bool migrates)
 {
-    g_autofree char *kib =
-        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "memory"));
+    unsigned mib = (unsigned)(live->memory_bytes >> 20);
 
-    return kib ? g_ascii_strtoull(kib, NULL, 10) >> 10 : 0;
+    if (migrates) {
+        return kmr_ctl_text("The guest pauses for about %u s, after a live "
+                            "migration of its memory.",
+                            START_S + mib / FREED_MIB_S);
+    }
+    return kmr_ctl_text("The guest pauses while its memory is saved and "
+                        "restored, for about %u s if all of it is in use.",
+                        START_S + 2 * mib / DISK_MIB_S);
 }
 
-unsigned kmr_ctl_transfer_save_pause_s(xmlDoc *live, bool migrates)
+static uint64_t state_bytes(const struct kmr_ctl_domain *live)
 {
-    uint64_t mib = kmr_ctl_transfer_save_mib(live);
-
-    return START_S +
-           (unsigned)(migrates ? mib / FREED_MIB_S : 2 * mib / DISK_MIB_S);
-}
-
-void kmr_ctl_transfer_save_announce(unsigned pause_s, bool migrates)
-{
-    printf(migrates ? "The guest pauses for about %u s, after a live migration "
-                      "of its memory.\n"
-                    : "The guest pauses while its memory is saved and "
-                      "restored, for about %u s if all of it is in use.\n",
-           pause_s);
-}
-
-static uint64_t state_bytes(xmlDoc *live)
-{
-    uint64_t ram = kmr_ctl_transfer_save_mib(live) << 20;
+    uint64_t ram = live->memory_bytes;
 
     return ram + ram / PAGE_BYTES_PER_HEADER_BYTE + (DEVICES_MIB << 20);
 }
 
-kmr_err kmr_ctl_transfer_save_check_domain(xmlDoc *live)
+kmr_err kmr_ctl_transfer_save_check_domain(const struct kmr_ctl_domain *live)
 {
     /* While a split state is joined, the devices' state exists twice. */
     uint64_t needed_mib =
         (kmr_ctl_undo_space_size(state_bytes(live)) >> 20) + DEVICES_MIB;
-    uint64_t free_mib;
-    g_autofree char *vm = kmr_domxml_read_vm(xmlDocGetRootElement(live));
     struct kmr_ctl_free_space space = {};
 
     /* See docs/develop/qemu-bugs.md. */
-    if (kmr_xml_find(xmlDocGetRootElement(live),
+    if (kmr_xml_find(live->root,
                      "devices/video/model[@type='virtio'][@heads > 1]")) {
         return kmr_ctl_fail(-ENOTSUP,
                             "QEMU cannot reliably restore virtio video "
                             "with several heads");
     }
     QUIETLY(kmr_ctl_free_space_get(KMR_SAVED_STATE_DIR, &space));
-    free_mib = space.bytes >> 20;
+    uint64_t free_mib = space.bytes >> 20;
+
     if (free_mib < needed_mib) {
         return kmr_ctl_fail(-ENOSPC,
                             "saving the guest's memory needs %" PRIu64
@@ -104,7 +92,7 @@ kmr_err kmr_ctl_transfer_save_check_domain(xmlDoc *live)
                             " MiB are free",
                             needed_mib, free_mib);
     }
-    return kmr_ctl_transfer_roms_check(vm);
+    return kmr_ctl_transfer_roms_check(live->vm);
 }
 
 /* ---- The evidence ---- */
@@ -150,28 +138,25 @@ static bool started_since(const char *vm, size_t offset)
            memmem(log + offset, len - offset, option, strlen(option));
 }
 
-static json_t *collect_evidence(const char *vm, xmlDoc *live)
+static json_t *collect_evidence(const struct kmr_ctl_domain *live)
 {
-    xmlNode *devices = kmr_xml_child(xmlDocGetRootElement(live), "devices");
     json_auto_t *images = json_object();
     bool only_files = true;
-    char path[PATH_MAX];
 
-    for (xmlNode *n = xmlFirstElementChild(devices); n;
-         n = xmlNextElementSibling(n)) {
+    KMR_CTL_EACH_WRITABLE(disk, live) {
         /* The saved state includes the TPM's. */
-        if (!kmr_domxml_is_writable(n) || kmr_domxml_tpm_is_image(n)) {
+        if (disk->is_tpm) {
             continue;
         }
-        only_files &= kmr_xml_prop_is(n, "type", "file");
-        if (kmr_ctl_replica_images_source_path(n, path)) {
-            json_object_set_new(images, path,
+        only_files &= disk->kind == KMR_CTL_DISK_FILE;
+        if (disk->path) {
+            json_object_set_new(images, disk->path,
                                 json_pack("{s:s, s:s}", "kind", "disk", "path",
-                                          path));
+                                          disk->path));
         }
     }
     return json_pack("{s:o, s:o*}", "before", take_stamps(images), "log_bytes",
-                     only_files ? NULL : log_length(vm));
+                     only_files ? NULL : log_length(live->vm));
 }
 
 /*
@@ -202,11 +187,9 @@ static const char *find_changed(const json_t *evidence, const char *file)
     return NULL;
 }
 
-/*
- * Returns why the state in `file` must not be restored, to g_free(), or NULL.
- */
-static char *find_objection(const struct kmr_ctl_transfer *transfer,
-                            const char *file)
+/* Returns why the state in `file` must not be restored, or NULL. */
+static const char *find_objection(const struct kmr_ctl_transfer *transfer,
+                                  const char *file)
 {
     const json_t *log_bytes = json_object_get(transfer->evidence, "log_bytes");
     const char *changed = find_changed(transfer->evidence, file);
@@ -214,34 +197,36 @@ static char *find_objection(const struct kmr_ctl_transfer *transfer,
 
     kmr_file_read(magic, sizeof(magic), "%s", file);
     if (!transfer->evidence || strcmp(magic, COMPLETE_MAGIC) != 0) {
-        return g_strdup("it is incomplete");
+        return "it is incomplete";
     }
     if (kmr_ctl_transfer_live_is_lost(transfer)) {
-        return g_strdup("the process that held its RAM has ended");
+        return "the process that held its RAM has ended";
     }
     if (changed) {
-        return g_strdup_printf("%s has changed since", changed);
+        return kmr_ctl_text("%s has changed since", changed);
     }
     if (log_bytes &&
         started_since(transfer->vm, (size_t)json_integer_value(log_bytes))) {
-        return g_strdup("the guest may have run since");
+        return "the guest may have run since";
     }
     return NULL;
 }
 
 kmr_err kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer)
 {
+    if (!kmr_saved_state_exists(transfer->vm)) {
+        return 0;
+    }
     g_autofree char *file = kmr_saved_state_path(transfer->vm);
-    g_autofree char *objection = kmr_saved_state_exists(transfer->vm)
-                                     ? find_objection(transfer, file)
-                                     : NULL;
+    const char *objection = find_objection(transfer, file);
 
-    return objection
-               ? kmr_ctl_fail(-ESTALE,
-                              "the saved memory of %s cannot be used: %s; "
-                              "to boot from the disks instead, delete %s",
-                              transfer->vm, objection, file)
-               : 0;
+    if (objection) {
+        return kmr_ctl_fail(-ESTALE,
+                            "the saved memory of %s cannot be used: %s; "
+                            "to boot from the disks instead, delete %s",
+                            transfer->vm, objection, file);
+    }
+    return 0;
 }
 
 kmr_err kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer)
@@ -279,57 +264,42 @@ static kmr_err save_paused(const struct kmr_ctl_transfer *transfer,
 {
     g_autofree char *file = kmr_saved_state_path(transfer->vm);
     struct growing_file growing = { .path = file, .bytes_max = bytes };
-    int err = 0;
 
     TRY(kmr_ctl_transfer_store(transfer));
     kmr_timer_start(&growing.timer, PROGRESS_MS, show_size, &growing);
-    err = kmr_ctl_local_domain_run_sized(KMR_ARGV("save", transfer->vm, file,
-                                                  xml ? "--xml=/dev/stdin"
-                                                      : NULL),
-                                         xml, bytes);
+    int err = kmr_ctl_local_domain_run_sized(
+        KMR_ARGV("save", transfer->vm, file, xml ? "--xml=/dev/stdin" : NULL),
+        xml, bytes);
     kmr_timer_stop(&growing.timer);
     return err;
 }
 
-/* With `cb`, the save is a live migration. */
-static kmr_err save(struct kmr_ctl_transfer *transfer, const char *xml,
-                    kmr_ctl_transfer_live_cb cb, void *user)
+kmr_err kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer,
+                              const char *xml, kmr_ctl_transfer_live_cb cb,
+                              void *user)
 {
     struct kmr_ctl_domain *domain = NULL;
 
     TRY(kmr_ctl_local_domain_read(transfer->vm, KMR_CTL_VIEW_MIGRATABLE,
                                   &domain));
-    xmlDoc *live = domain->root->doc;
+    uint64_t bytes = state_bytes(domain);
 
     json_decref(transfer->evidence);
-    transfer->evidence = collect_evidence(transfer->vm, live);
+    transfer->evidence = collect_evidence(domain);
     if (cb) {
         if (xml) {
             TRY(kmr_ctl_domain_parse(xml, transfer->vm, &domain));
         }
         /* A stock QEMU can get the guest back only from a complete state. */
-        TRY(kmr_ctl_undo_space_reserve(transfer->vm, state_bytes(live)));
-        TRY(kmr_ctl_transfer_live_save(transfer, domain->root->doc, cb, user));
+        TRY(kmr_ctl_undo_space_reserve(transfer->vm, bytes));
+        TRY(kmr_ctl_transfer_live_save(transfer, domain, cb, user));
     } else {
-        TRY(save_paused(transfer, xml, state_bytes(live)));
+        TRY(save_paused(transfer, xml, bytes));
     }
     json_object_set_new(transfer->evidence, "after",
                         take_stamps(
                             json_object_get(transfer->evidence, "before")));
     return kmr_ctl_transfer_store(transfer);
-}
-
-kmr_err kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer,
-                              const char *xml)
-{
-    return save(transfer, xml, NULL, NULL);
-}
-
-kmr_err kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
-                                   const char *xml, kmr_ctl_transfer_live_cb cb,
-                                   void *user)
-{
-    return save(transfer, xml, cb, user);
 }
 
 kmr_err kmr_ctl_transfer_save_resume(const char *vm,
@@ -357,18 +327,17 @@ kmr_err kmr_ctl_transfer_save_resume(const char *vm,
 kmr_err kmr_ctl_transfer_save_prepare(const struct kmr_ctl_cluster *cluster,
                                       const char *vm, const char *node)
 {
-    struct kmr_ctl_transfer transfer = { .vm = vm };
-    int err = kmr_ctl_transfer_open(cluster, &transfer, node);
+    __attribute__((cleanup(
+        kmr_ctl_transfer_clear))) struct kmr_ctl_transfer transfer = { .vm =
+                                                                           vm };
 
-    if (!err && kmr_ctl_transfer_goes_back(&transfer)) {
-        err = kmr_ctl_fail(-EBUSY,
-                           "the guest is saved for plain libvirt; run on "
-                           "%s: kemarictl release %s",
-                           node, vm);
+    TRY(kmr_ctl_transfer_open(cluster, &transfer, node));
+    if (kmr_ctl_transfer_goes_back(&transfer)) {
+        return kmr_ctl_fail(-EBUSY,
+                            "the guest is saved for plain libvirt; run on "
+                            "%s: kemarictl release %s",
+                            node, vm);
     }
-    if (!err && !(err = kmr_ctl_transfer_save_check(&transfer))) {
-        err = kmr_ctl_transfer_xml_allow_vhost_off(vm);
-    }
-    kmr_ctl_transfer_clear(&transfer);
-    return err;
+    TRY(kmr_ctl_transfer_save_check(&transfer));
+    return kmr_ctl_transfer_xml_allow_vhost_off(vm);
 }

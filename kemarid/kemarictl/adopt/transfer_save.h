@@ -10,38 +10,26 @@
  * The functions block, and follow error.h.
  */
 
-#include <stdint.h>
-
-#include <libxml/tree.h>
-
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/transfer.h"
 #include "kemarictl/adopt/transfer_live.h"
 
-/* Returns the memory size in `live`, an XML that libvirt has printed. */
-uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live);
-
-/* Estimates the pause for a live migration, or for a save and a restore. */
-unsigned kmr_ctl_transfer_save_pause_s(xmlDoc *live, bool migrates);
-
-/* Prints that estimate as a line of the plan. */
-void kmr_ctl_transfer_save_announce(unsigned pause_s, bool migrates);
+/* Tells how long a live migration, or a save and a restore, pauses `live`. */
+const char *kmr_ctl_transfer_save_describe_pause(
+    const struct kmr_ctl_domain *live, bool migrates);
 
 /* Checks that there is room to save that domain, and that it could resume. */
-kmr_err kmr_ctl_transfer_save_check_domain(xmlDoc *live);
+kmr_err kmr_ctl_transfer_save_check_domain(const struct kmr_ctl_domain *live);
 
 /*
  * Saves the running guest, which ends its QEMU. Unless it is NULL, `xml`
  * replaces the domain in the saved state. A failed save resumes the guest.
+ * With `cb`, the guest runs while its RAM is copied (transfer_live.h).
  */
 kmr_err kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer,
-                              const char *xml);
-
-/* Likewise, but the guest runs while its RAM is copied (transfer_live.h). */
-kmr_err kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
-                                   const char *xml, kmr_ctl_transfer_live_cb cb,
-                                   void *user);
+                              const char *xml, kmr_ctl_transfer_live_cb cb,
+                              void *user);
 
 /* Succeeds if there is no saved state, or if it may be restored. */
 kmr_err kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer);

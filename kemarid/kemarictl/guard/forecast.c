@@ -353,6 +353,24 @@ static void find_boots(struct kmr_ctl_evidence *evidence,
     }
 }
 
+/* The status lacks an heir, so no comparison shows that its guest would end. */
+static void find_homeless_heirs(struct kmr_ctl_evidence *evidence,
+                                const struct stage *stage)
+{
+    KMR_INFO_EACH(effect, evidence->plan->effects) {
+        if (!effect->heir) {
+            continue;
+        }
+        struct kmr_ctl_upset upset = {
+            .fate = kmr_ctl_schedule_fate(stage->fates, effect->heir),
+        };
+
+        if (!*upset.fate->to) {
+            KMR_CTL_APPEND_COPY(evidence->upsets, upset);
+        }
+    }
+}
+
 static bool needs_scheduler(const struct kmr_ctl_evidence *evidence)
 {
     const xmlNode *config = evidence->cluster->config;
@@ -395,6 +413,7 @@ kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)
     find_upsets(evidence, &stage, &anyway);
     if (!evidence->unscheduled) {
         find_boots(evidence, &stage);
+        find_homeless_heirs(evidence, &stage);
     }
     return 0;
 }

@@ -18,7 +18,7 @@
  * NOTE       text. Cockpit highlights one that begins with "WARNING: ".
  * RISK       text, option, [refusal]
  * NEED       [node]: Without one, all nodes of the cluster must be online.
- * CONFIGURE  [vm, edit, data, replaces, live]: Give `edit` unless the change
+ * CONFIGURE  [vm, edit, data, replaces, heir, live]: Give `edit` unless it
  *            cannot affect where any resource runs, as with a marker. Kemari's
  *            own records in the CIB's templates need no effect.
  * DEFINE     vm, xml, [replaces]
@@ -57,6 +57,7 @@ struct kmr_ctl_effect {
 
     /* For DEFINE, a VM's former name. Else a primitive that `edit` removes. */
     const char *replaces;
+    const char *heir;    /* a primitive that `edit` adds for a running guest */
     const char *option;  /* gives the consent; spaces separate alternatives */
     const char *refusal; /* the error without it, in place of the usual one */
 

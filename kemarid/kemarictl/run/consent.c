@@ -151,6 +151,10 @@ kmr_err kmr_ctl_consent_get(struct kmr_ctl_operation *op,
             offer(op->args, remark, offered);
         }
     }
+    /* The real command would ask, so a dry run has nothing to refuse. */
+    if (op->dry_run && op->question) {
+        risk = NULL;
+    }
     bool confirmed = is_missing && confirm(op);
 
     if (risk && !confirmed && risk->refusal) {

@@ -366,10 +366,12 @@ static kmr_err pass_gate(const char *old, const char *new)
         kmr_xml_child(xmlDocGetRootElement(after), "configuration"));
 }
 
-kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster, xmlNode *config)
+kmr_err kmr_ctl_cluster_prepare(const struct kmr_ctl_cluster *cluster,
+                                const xmlNode *config, const char **ret_patch)
 {
     g_autofree char *edited = dump(config), *patch = NULL;
 
+    *ret_patch = "";
     if (g_str_equal(edited, config->doc->_private)) {
         return 0;
     }
@@ -381,12 +383,30 @@ kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster, xmlNode *config)
     if (!cluster->without_quorum) {
         TRY(require_quorum());
     }
+    *ret_patch = kmr_ctl_text("%s", patch);
+    return 0;
+}
+
+kmr_err kmr_ctl_cluster_apply(const char *patch)
+{
     TRY(explain(
         kmr_ctl_program_run(KMR_ARGV("cibadmin", "--patch", "--xml-pipe"),
                             patch, CHANGE_TIMEOUT_MS, NULL)));
     kmr_ctl_effect_end_commit();
+    return 0;
+}
+
+kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster, xmlNode *config)
+{
+    const char *patch;
+
+    TRY(kmr_ctl_cluster_prepare(cluster, config, &patch));
+    if (!*patch) {
+        return 0;
+    }
+    TRY(kmr_ctl_cluster_apply(patch));
     g_free(config->doc->_private);
-    config->doc->_private = g_steal_pointer(&edited);
+    config->doc->_private = dump(config);
     return kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CIB);
 }
 

@@ -85,6 +85,15 @@ kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster,
                                xmlNode *config);
 
 /*
+ * These split a commit for a paused guest, which must wait for only one process.
+ * The first does all that can be done ahead, and gets a scratch value. The second
+ * leaves each snapshot as it is.
+ */
+kmr_err kmr_ctl_cluster_prepare(const struct kmr_ctl_cluster *cluster,
+                                const xmlNode *config, const char **ret_patch);
+kmr_err kmr_ctl_cluster_apply(const char *patch);
+
+/*
  * Changes the present CIB by `edit`, which gets a copy of the configuration and
  * the further arguments. This serves a step that was not planned in advance.
  */

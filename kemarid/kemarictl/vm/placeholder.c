@@ -6,9 +6,8 @@
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/util/scratch.h"
 
-kmr_err kmr_ctl_placeholder_start(struct kmr_ctl_cluster *cluster,
-                                  xmlNode *config, const char *vm,
-                                  const char *node, bool running)
+void kmr_ctl_placeholder_add(xmlNode *config, const char *vm, const char *node,
+                             bool running)
 {
     const char *id = kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID, vm);
     xmlNode *dummy = kmr_ctl_cib_put(
@@ -19,6 +18,15 @@ kmr_err kmr_ctl_placeholder_start(struct kmr_ctl_cluster *cluster,
     kmr_ctl_cib_set_meta(dummy, "target-role", running ? "Started" : "Stopped");
     kmr_ctl_constraints_pin(config, kmr_ctl_text("%s-pin", id), id, node);
     kmr_ctl_constraints_opt_in(config, id, node);
+}
+
+kmr_err kmr_ctl_placeholder_start(struct kmr_ctl_cluster *cluster,
+                                  xmlNode *config, const char *vm,
+                                  const char *node, bool running)
+{
+    const char *id = kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID, vm);
+
+    kmr_ctl_placeholder_add(config, vm, node, running);
     TRY(kmr_ctl_cluster_commit(cluster, config));
     if (!running) {
         return 0;

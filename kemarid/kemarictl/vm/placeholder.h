@@ -18,10 +18,11 @@
 #define KMR_CTL_PLACEHOLDER_NODE \
     "//expression[@id='" KMR_CTL_PLACEHOLDER_ID "-pin-node']/@value"
 
-/*
- * Adds the placeholder on `node`, and commits `config`. If the guest is `running`,
- * this waits for the placeholder's start. 
- */
+/* Adds the placeholder on `node`. It is started if the guest is `running`. */
+void kmr_ctl_placeholder_add(xmlNode *config, const char *vm, const char *node,
+                             bool running);
+
+/* Also commits `config`, and waits for that start. */
 kmr_err kmr_ctl_placeholder_start(struct kmr_ctl_cluster *cluster,
                                   xmlNode *config, const char *vm,
                                   const char *node, bool running);

@@ -188,6 +188,29 @@ kmr_err kmr_ctl_transfer_pin(struct kmr_ctl_cluster *cluster,
     return 0;
 }
 
+kmr_err kmr_ctl_transfer_prepare_role(struct kmr_ctl_vm *vm,
+                                      struct kmr_ctl_transfer *transfer)
+{
+    xmlNode *config;
+
+    TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
+    TRY(kmr_ctl_vm_resource_enable(config, vm->name,
+                                   !kmr_ctl_transfer_goes_back(transfer)));
+    return kmr_ctl_cluster_prepare(&vm->cluster, config, &transfer->role_patch);
+}
+
+kmr_err kmr_ctl_transfer_set_role(struct kmr_ctl_vm *vm,
+                                  struct kmr_ctl_transfer *transfer)
+{
+    const char *patch = g_steal_pointer(&transfer->role_patch);
+
+    /* The patch may no longer fit if another program has changed the role. */
+    if (patch && *patch && QUIETLY(kmr_ctl_cluster_apply(patch)) == 0) {
+        return 0;
+    }
+    return kmr_ctl_vm_enable(vm, !kmr_ctl_transfer_goes_back(transfer));
+}
+
 kmr_err kmr_ctl_transfer_autostart_keep(xmlNode *config,
                                         const struct kmr_ctl_transfer *transfer)
 {

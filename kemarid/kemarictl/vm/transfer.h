@@ -19,7 +19,7 @@
 #include <jansson.h>
 
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/cluster.h"
+#include "kemarictl/vm/vm.h"
 
 /*
  * The step that a transfer has reached. An adoption takes the first three. The
@@ -42,7 +42,8 @@ struct kmr_ctl_transfer {
     const char *vm;
     char *libvirt_xml; /* libvirt's definition; NULL without a transfer */
     enum kmr_ctl_transfer_step step;
-    json_t *evidence; /* the proof for a saved state (transfer_save.c) */
+    json_t *evidence;       /* the proof for a saved state (transfer_save.c) */
+    const char *role_patch; /* private; not stored */
 
     /* The plan sets these facts about the domain. */
     bool running;        /* The guest was running, so libvirt has to run it. */
@@ -85,6 +86,16 @@ kmr_err kmr_ctl_transfer_end(struct kmr_ctl_cluster *cluster,
 kmr_err kmr_ctl_transfer_pin(struct kmr_ctl_cluster *cluster,
                              struct kmr_ctl_transfer *transfer,
                              const char *node, enum kmr_ctl_transfer_step step);
+
+/*
+ * The resource is enabled, or disabled on the way back, while the guest is
+ * paused. The first function prepares that, so that the second one has to ask
+ * neither the guard nor Pacemaker. The second also works without the first.
+ */
+kmr_err kmr_ctl_transfer_prepare_role(struct kmr_ctl_vm *vm,
+                                      struct kmr_ctl_transfer *transfer);
+kmr_err kmr_ctl_transfer_set_role(struct kmr_ctl_vm *vm,
+                                  struct kmr_ctl_transfer *transfer);
 
 /* Notes `autostart` in the VM's new resource, for a later release. */
 kmr_err kmr_ctl_transfer_autostart_keep(

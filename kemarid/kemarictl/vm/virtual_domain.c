@@ -17,13 +17,14 @@
 #include <unistd.h>
 
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/constraints.h"
-#include "kemarictl/vm/placeholder.h"
 #include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/cib_rule.h"
+#include "kemarictl/vm/constraints.h"
+#include "kemarictl/vm/inheritance.h"
+#include "kemarictl/vm/placeholder.h"
 
+#define RELEASED_PIN "kemari-released-%s"
 #define RECORD_ID "kemari-former-%s"
 #define RECORD "resources/template[@id='" RECORD_ID "']"
 #define VIRTUAL_DOMAIN                              \
@@ -40,36 +41,53 @@
 
 /* ---- The record ---- */
 
-static xmlDoc *read_record(const xmlNode *config, const char *vm)
+static xmlNode *parse_record(const char *xml)
 {
-    g_autofree char *encoded =
-        kmr_xml_text(kmr_xml_findf(config, RECORD "/@description", vm));
-    g_autofree char *xml = g_uri_unescape_string(encoded, NULL);
-
-    return xml ? kmr_xml_parse(xml, strlen(xml)) : NULL;
+    return xmlDocGetRootElement(kmr_ctl_keep(kmr_xml_parse(xml, strlen(xml)),
+                                             (GDestroyNotify)xmlFreeDoc));
 }
 
-static void write_record(xmlNode *config, const char *vm, xmlDoc *record)
+/* Returns <former> as a scratch value, or NULL. */
+static xmlNode *read_record(const xmlNode *config, const char *vm)
 {
-    g_autofree char *xml = kmr_xml_dump(record, "UTF-8");
+    g_autofree char *xml = g_uri_unescape_string(
+        kmr_ctl_xml_str(config, RECORD "/@description", vm), NULL);
+
+    return xml && *xml ? parse_record(xml) : NULL;
+}
+
+static void write_record(xmlNode *config, const char *vm, xmlNode *record)
+{
+    g_autofree char *xml = kmr_xml_dump(record->doc, "UTF-8");
     g_autofree char *encoded = g_uri_escape_string(xml, " /=:", FALSE);
 
     kmr_ctl_cib_put_record(config, kmr_ctl_text(RECORD_ID, vm), encoded);
 }
 
-static xmlNode *former(xmlDoc *record)
+static xmlNode *new_record(xmlNode *primitive)
 {
-    return kmr_xml_child(xmlDocGetRootElement(record), "primitive");
+    xmlNode *record = parse_record("<former/>");
+
+    xmlAddChild(record, xmlDocCopyNode(primitive, record->doc, 1));
+    return record;
 }
 
-static char *id_of(const xmlNode *element)
+static xmlNode *former(const xmlNode *record)
 {
-    return kmr_xml_text(kmr_xml_find(element, "@id"));
+    return kmr_xml_child(record, "primitive");
 }
 
-static char *checksum(const char *xml)
+/* Returns a scratch value, which outlasts the element, or NULL. */
+static const char *id_of(const xmlNode *element)
 {
-    return g_compute_checksum_for_string(G_CHECKSUM_SHA256, xml, -1);
+    return element ? kmr_ctl_xml_str(element, "@id") : NULL;
+}
+
+static const char *checksum(const char *xml)
+{
+    return kmr_ctl_keep(g_compute_checksum_for_string(G_CHECKSUM_SHA256, xml,
+                                                      -1),
+                        g_free);
 }
 
 kmr_err kmr_ctl_virtual_domain_forget(xmlNode *config, const char *vm)
@@ -96,6 +114,12 @@ static bool manages(const xmlNode *primitive, const char *vm)
     return domain && strcmp(domain->vm, vm) == 0;
 }
 
+static xmlNode *find_clone(const xmlNode *config, const char *vm)
+{
+    return kmr_xml_find(kmr_ctl_vm_resource_primitive(config, vm),
+                        "parent::clone");
+}
+
 /* Returns the VM's next VirtualDomain resource after the element `after`. */
 static xmlNode *find_next(const xmlNode *after, const char *vm)
 {
@@ -106,8 +130,23 @@ static xmlNode *find_next(const xmlNode *after, const char *vm)
 }
 
 static kmr_err check_return(const xmlNode *config, const struct kmr_ctl_vm *vm,
-                            const char *id)
+                            const xmlNode *primitive)
 {
+    const char *id = id_of(primitive);
+
+    /* Pacemaker would reject the resource after the guest has left Kemari. */
+    KMR_XML_EACH(reference, primitive, "@template | .//@id-ref") {
+        const char *target = kmr_ctl_xml_str(reference, ".");
+
+        if (!kmr_xml_findf(config, ".//*[@id='%s']", target) &&
+            !kmr_xml_findf(primitive, ".//*[@id='%s']", target)) {
+            return kmr_ctl_fail(-ENOENT,
+                                "%s cannot return to VirtualDomain, because "
+                                "its resource refers to %s, which was deleted; "
+                                "create that again",
+                                vm->name, target);
+        }
+    }
     if (strcmp(id, vm->resource.id) != 0 &&
         kmr_xml_findf(config, "resources//*[@id='%s']", id)) {
         return kmr_ctl_fail(
@@ -119,13 +158,14 @@ static kmr_err check_return(const xmlNode *config, const struct kmr_ctl_vm *vm,
     return kmr_ctl_constraints_check_movable(config, vm->resource.clone);
 }
 
-kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id)
+kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm,
+                                     const char **ret_id)
 {
     const xmlNode *config = vm->cluster.config;
-    g_autoptr(xmlDoc) record = read_record(config, vm->name);
+    const xmlNode *record = read_record(config, vm->name);
     const xmlNode *present = find_next(config, vm->name);
-    g_autofree char *id = id_of(present ? present : former(record));
-    g_autofree char *second = id_of(find_next(present, vm->name));
+    const char *id = id_of(present ? present : former(record));
+    const char *second = id_of(find_next(present, vm->name));
 
     if (second || (present && vm->has_resource)) {
         return kmr_ctl_fail(-EEXIST,
@@ -142,9 +182,9 @@ kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id)
     if (present) {
         TRY(kmr_ctl_constraints_check_promotable(config, id));
     } else if (id) {
-        TRY(check_return(config, vm, id));
+        TRY(check_return(config, vm, former(record)));
     }
-    *ret_id = g_steal_pointer(&id);
+    *ret_id = id;
     return 0;
 }
 
@@ -165,7 +205,7 @@ bool kmr_ctl_virtual_domain_is_moving(const struct kmr_ctl_vm *vm)
 static kmr_err delete_running(struct kmr_ctl_cluster *cluster, xmlNode *config,
                               xmlNode *primitive, const char *placeholder)
 {
-    g_autofree char *id = id_of(primitive);
+    const char *id = id_of(primitive);
     xmlNode *ban =
         kmr_ctl_constraints_pin(config, kmr_ctl_text("%s-ban", placeholder), id,
                                 "#none");
@@ -215,24 +255,20 @@ kmr_err kmr_ctl_virtual_domain_begin(struct kmr_ctl_vm *vm,
                                      const char *xml)
 {
     const char *placeholder = kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID, vm->name);
-    g_autofree char *sum = checksum(xml);
     xmlNode *config;
 
     TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
-    g_autoptr(xmlDoc) record = read_record(config, vm->name);
-    xmlNode *present = find_next(config, vm->name), *root;
+    xmlNode *present = find_next(config, vm->name);
 
-    if (!present && !record) {
+    if (!present && !read_record(config, vm->name)) {
         return 0;
     }
     if (present && !kmr_xml_findf(config, KMR_CTL_PLACEHOLDER_NODE, vm->name)) {
-        xmlFreeDoc(record);
-        record = kmr_xml_parse("<former/>", strlen("<former/>"));
-        root = xmlDocGetRootElement(record);
-        xmlAddChild(root, xmlDocCopyNode(present, record, 1));
-        kmr_xml_set(root, "checksum",
-                    has_stale_disks(present, xml) ? NULL : sum);
-        kmr_xml_set(root, "pin", transfer->replicated ? vm->node : NULL);
+        xmlNode *record = new_record(present);
+
+        kmr_xml_set(record, "checksum",
+                    has_stale_disks(present, xml) ? NULL : checksum(xml));
+        kmr_xml_set(record, "pin", transfer->replicated ? vm->node : NULL);
         write_record(config, vm->name, record);
         kmr_ctl_cib_set_meta(present, "is-managed", "false");
     }
@@ -249,6 +285,19 @@ kmr_err kmr_ctl_virtual_domain_begin(struct kmr_ctl_vm *vm,
     return kmr_ctl_cluster_commit(&vm->cluster, config);
 }
 
+kmr_err kmr_ctl_virtual_domain_create_heir(xmlNode *config, const char *vm,
+                                           const char ***ret_losses)
+{
+    const xmlNode *primitive = former(read_record(config, vm));
+
+    TRY(kmr_ctl_vm_resource_create(config, vm));
+    if (!primitive) {
+        return 0;
+    }
+    return kmr_ctl_inheritance_pass(primitive, find_clone(config, vm), vm,
+                                    ret_losses);
+}
+
 /* ---- Its end ---- */
 
 kmr_err kmr_ctl_virtual_domain_prepare(struct kmr_ctl_vm *vm,
@@ -258,22 +307,19 @@ kmr_err kmr_ctl_virtual_domain_prepare(struct kmr_ctl_vm *vm,
     xmlNode *config;
 
     TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
-    g_autoptr(xmlDoc) record = read_record(config, vm->name);
-    xmlNode *root = xmlDocGetRootElement(record);
-    g_autofree char *file =
-        kmr_xml_text(kmr_xml_find(former(record), CONFIG_FILE));
-    g_autofree char *sum =
-        vm->definition ? checksum(vm->definition->xml) : NULL;
-    g_autoptr(GError) error = NULL;
-    bool outdated;
+    xmlNode *record = read_record(config, vm->name);
+    const char *file = kmr_ctl_xml_str(former(record), CONFIG_FILE);
 
-    if (!file) {
+    if (!*file) {
         return 0;
     }
-    outdated = access(file, F_OK) != 0 ||
-               (sum && !kmr_xml_prop_is(root, "checksum", sum));
-    if (outdated || transfer->replicated || kmr_xml_find(root, "@pin")) {
-        kmr_xml_set(root, "pin", vm->node);
+    bool is_redefined =
+        vm->definition &&
+        !kmr_xml_prop_is(record, "checksum", checksum(vm->definition->xml));
+    bool outdated = is_redefined || access(file, F_OK) != 0;
+
+    if (outdated || transfer->replicated || kmr_xml_find(record, "@pin")) {
+        kmr_xml_set(record, "pin", vm->node);
     }
     kmr_ctl_cib_set_meta(former(record), "target-role",
                          enabled ? NULL : "Stopped");
@@ -283,34 +329,34 @@ kmr_err kmr_ctl_virtual_domain_prepare(struct kmr_ctl_vm *vm,
         return 0;
     }
     printf("Writing the present definition to %s\n", file);
-    return g_file_set_contents_full(file, transfer->libvirt_xml, -1,
-                                    G_FILE_SET_CONTENTS_CONSISTENT |
-                                        G_FILE_SET_CONTENTS_DURABLE,
-                                    0600, &error)
-               ? 0
-               : kmr_ctl_fail(-EIO, "%s", error->message);
-}
+    g_autoptr(GError) error = NULL;
 
+    if (!g_file_set_contents_full(file, transfer->libvirt_xml, -1,
+                                  G_FILE_SET_CONTENTS_CONSISTENT |
+                                      G_FILE_SET_CONTENTS_DURABLE,
+                                  0600, &error)) {
+        return kmr_ctl_fail(-EIO, "%s", error->message);
+    }
+    return 0;
+}
 
 /*
  * The resource is unmanaged until its probe has found the guest. With the old
  * history of its ID, Pacemaker could otherwise start a second one.
  */
 static kmr_err restore(struct kmr_ctl_cluster *cluster, xmlNode *config,
-                       const char *vm, xmlDoc *record)
+                       const char *vm, const xmlNode *record)
 {
     xmlNode *resources = kmr_xml_child(config, "resources");
-    g_autofree char *id = id_of(former(record));
-    g_autofree char *pin = g_strconcat("kemari-released-", vm, NULL);
-    g_autofree char *ban =
-        g_strdup_printf("*/*[@id='" KMR_CTL_PLACEHOLDER_ID "-ban']", vm);
-    g_autofree char *node =
-        kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(record), "@pin"));
+    const char *id = id_of(former(record));
+    const char *pin = kmr_ctl_text(RELEASED_PIN, vm);
+    const char *node = kmr_ctl_xml_str(record, "@pin");
 
     printf("Restoring the VirtualDomain resource %s\n", id);
     kmr_ctl_cib_set_meta(kmr_ctl_cib_put_copy(resources, former(record)),
                          "is-managed", "false");
-    kmr_xml_drop_all(config, ban);
+    TRY(kmr_ctl_cib_remove(config,
+                           kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID "-ban", vm)));
     TRY(kmr_ctl_cluster_commit(cluster, config));
     TRY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CIB));
     /* A needless refresh would restart the dependents that it may still have. */
@@ -326,7 +372,7 @@ static kmr_err restore(struct kmr_ctl_cluster *cluster, xmlNode *config,
                                            vm, id)));
     kmr_ctl_cib_put_copy(resources, former(record));
     kmr_xml_drop(kmr_xml_findf(config, RECORD, vm));
-    if (node) {
+    if (*node) {
         kmr_ctl_constraints_pin(config, pin, id, node);
         printf("%s may run only on %s. When the other hosts have its present "
                "disks and XML file, run: pcs constraint delete %s\n",
@@ -335,22 +381,12 @@ static kmr_err restore(struct kmr_ctl_cluster *cluster, xmlNode *config,
     return 0;
 }
 
-static void inherit(xmlNode *clone, const xmlNode *former, const char *vm)
+/* Gives the clone the placeholder's constraints, but not an earlier release's. */
+static kmr_err hand_to_clone(xmlNode *config, const char *vm)
 {
-    const xmlNode *utilization = kmr_xml_child(former, "utilization");
-    g_autofree char *priority = kmr_xml_text(
-        kmr_xml_find(former,
-                     "meta_attributes/nvpair[@name='priority']/@value"));
-    g_autofree char *pin =
-        g_strdup_printf("//rsc_location[@id='kemari-released-%s']", vm);
-
-    if (utilization && !kmr_xml_find(clone, "primitive/utilization")) {
-        kmr_ctl_cib_put_copy(kmr_xml_child(clone, "primitive"), utilization);
-    }
-    if (priority && !kmr_xml_find(clone, ".//nvpair[@name='priority']")) {
-        kmr_ctl_cib_set_meta(clone, "priority", priority);
-    }
-    kmr_xml_drop_all(clone, pin);
+    TRY(kmr_ctl_cib_remove(config, kmr_ctl_text(RELEASED_PIN, vm)));
+    kmr_ctl_placeholder_end(config, vm, id_of(find_clone(config, vm)));
+    return 0;
 }
 
 kmr_err kmr_ctl_virtual_domain_end(struct kmr_ctl_vm *vm)
@@ -358,20 +394,61 @@ kmr_err kmr_ctl_virtual_domain_end(struct kmr_ctl_vm *vm)
     xmlNode *config;
 
     TRY(kmr_ctl_cluster_begin(&vm->cluster, &config));
-    g_autoptr(xmlDoc) record = read_record(config, vm->name);
-    xmlNode *clone =
-        kmr_xml_find(kmr_ctl_vm_resource_primitive(config, vm->name),
-                     "parent::clone");
-    g_autofree char *heir = id_of(clone ? clone : former(record));
+    const xmlNode *record = read_record(config, vm->name);
 
-    if (!heir || !kmr_xml_findf(config, KMR_CTL_PLACEHOLDER_NODE, vm->name)) {
+    if (!kmr_xml_findf(config, KMR_CTL_PLACEHOLDER_NODE, vm->name)) {
         return 0;
     }
-    if (clone) {
-        inherit(clone, former(record), vm->name);
-    } else {
+    if (find_clone(config, vm->name)) {
+        TRY(hand_to_clone(config, vm->name));
+    } else if (former(record)) {
         TRY(restore(&vm->cluster, config, vm->name, record));
+        kmr_ctl_placeholder_end(config, vm->name, id_of(former(record)));
     }
-    kmr_ctl_placeholder_end(config, vm->name, heir);
     return kmr_ctl_cluster_commit(&vm->cluster, config);
+}
+
+/* ---- The same steps without Pacemaker ---- */
+
+static void stand_in(xmlNode *config, const struct kmr_ctl_vm *vm,
+                     const char *id)
+{
+    kmr_ctl_placeholder_add(config, vm->name, vm->node, true);
+    kmr_ctl_constraints_move(config, id,
+                             kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID, vm->name));
+}
+
+kmr_err kmr_ctl_virtual_domain_try_adoption(xmlNode *config,
+                                            const struct kmr_ctl_vm *vm,
+                                            const char ***ret_losses)
+{
+    xmlNode *present = find_next(config, vm->name);
+
+    if (present) {
+        write_record(config, vm->name, new_record(present));
+        stand_in(config, vm, id_of(present));
+        kmr_xml_drop(present);
+    }
+    TRY(kmr_ctl_virtual_domain_create_heir(config, vm->name, ret_losses));
+    return hand_to_clone(config, vm->name);
+}
+
+kmr_err kmr_ctl_virtual_domain_try_release(xmlNode *config,
+                                           const struct kmr_ctl_vm *vm)
+{
+    xmlNode *primitive = former(read_record(config, vm->name));
+
+    if (!primitive) {
+        return 0;
+    }
+    stand_in(config, vm, vm->resource.clone);
+    TRY(kmr_ctl_vm_resource_delete(config, vm->name));
+    kmr_ctl_cib_set_meta(primitive, "target-role",
+                         vm->resource.enabled ? NULL : "Stopped");
+    kmr_ctl_cib_put_copy(kmr_xml_child(config, "resources"), primitive);
+    kmr_ctl_placeholder_end(config, vm->name, id_of(primitive));
+    /* The scheduler cannot know that a probe will find the guest here. */
+    kmr_ctl_constraints_pin(config, kmr_ctl_text(RELEASED_PIN, vm->name),
+                            id_of(primitive), vm->node);
+    return 0;
 }

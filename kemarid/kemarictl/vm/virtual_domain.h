@@ -17,10 +17,21 @@
 
 /*
  * Gets the ID of the VirtualDomain resource that the VM has, or had before its
- * adoption, to g_free(), or NULL. Fails if the transfer is impossible.
+ * adoption, as a scratch value, or NULL. Fails if the transfer is impossible.
  */
 kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm,
-                                     char **ret_id);
+                                     const char **ret_id);
+
+/*
+ * These make the whole change of an adoption, or of a release to VirtualDomain,
+ * in a copy of the configuration that is only for the scheduler. The first gets
+ * the settings that are lost (inheritance.h).
+ */
+kmr_err kmr_ctl_virtual_domain_try_adoption(xmlNode *config,
+                                            const struct kmr_ctl_vm *vm,
+                                            const char ***ret_losses);
+kmr_err kmr_ctl_virtual_domain_try_release(xmlNode *config,
+                                           const struct kmr_ctl_vm *vm);
 
 /*
  * Begins a transfer of a guest whose definition in the cluster is `xml`. A
@@ -29,6 +40,13 @@ kmr_err kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm,
 kmr_err kmr_ctl_virtual_domain_begin(struct kmr_ctl_vm *vm,
                                      const struct kmr_ctl_transfer *transfer,
                                      const char *xml);
+
+/*
+ * Creates the VM's clone, with the settings of any recorded resource. The lost
+ * ones are in `ret_losses`.
+ */
+kmr_err kmr_ctl_virtual_domain_create_heir(xmlNode *config, const char *vm,
+                                           const char ***ret_losses);
 
 /*
  * Records how the VM returns to VirtualDomain, and rewrites the resource's
