@@ -20,19 +20,17 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 
 # These are the changes of each command, in their order.
 STEPS = {
-    "adopt": ["cibadmin --modify kemari-operation*",
-              "cibadmin --modify kemari-definition*",
-              "cibadmin --patch <clone", "cibadmin --patch <rsc_location",
-              "crm_resource Unpromoted", "virsh fd:kemari*",
-              "virsh query-migrate*", "virsh undefine", "virsh destroy",
-              "cibadmin --delete-all target-role*",
-              "cibadmin --delete-all kemari-transfer*"],
-    "release": ["cibadmin --modify kemari-operation*",
+    "adopt": ["cibadmin --patch kemari-operation*", "cibadmin --patch <clone",
+              "cibadmin --patch <rsc_location", "cibadmin --patch Unpromoted*",
+              "virsh fd:kemari*", "virsh query-migrate*", "virsh undefine",
+              "virsh destroy", "cibadmin --patch delete target-role*",
+              "cibadmin --patch delete kemari-transfer*"],
+    "release": ["cibadmin --patch kemari-operation*",
                 "cibadmin --patch <rsc_location", "virsh fd:kemari*",
                 "virsh query-migrate*", "virsh destroy",
-                "crm_resource Stopped", "virsh restore", "virsh resume",
-                "virsh define", "cibadmin --delete-all //primitive*",
-                "cibadmin --delete-all kemari-definition*"],
+                "cibadmin --patch Stopped*", "virsh restore", "virsh resume",
+                "virsh define", "cibadmin --patch delete kemari-transfer*",
+                "cibadmin --patch delete kemari-definition*"],
 }
 NBD_DISK = """<disk type='network'><source protocol='nbd' name='{}'>
 <host name='10.77.3.100' port='10809'/></source>
@@ -77,7 +75,7 @@ def test_killed_release_is_finished(domain, guest):
 @pytest.mark.parametrize("step", STEPS["adopt"], ids=last_word)
 def test_killed_adoption_is_undone(domain, guest, step):
     domain.interrupt("adopt", step)
-    if step.startswith("cibadmin --delete-all"):
+    if step.startswith("cibadmin --patch delete"):
         guest.wait_running()
     domain.undo()
     domain.assert_plain()
@@ -155,7 +153,7 @@ def test_killed_reboots_are_finished(domain, guest):
     domain.interrupt("adopt --reboot", "virsh undefine")
     domain.run("adopt --reboot")
     guest.write()
-    domain.interrupt("release --reboot", "crm_resource Stopped")
+    domain.interrupt("release --reboot", "cibadmin --patch Stopped*")
     admin.wait_stopped(domain.name)
     domain.run("release --reboot")
     domain.assert_plain(rebooted=True)
@@ -175,14 +173,14 @@ def test_stopped_vm_is_released_only_with_its_data(domain, guest):
 
 def test_abandoned_adoption_is_not_continued(domain, guest):
     """The VM is moved to node2 instead, and protected there."""
-    domain.interrupt("adopt", "cibadmin --modify kemari-definition*")
+    domain.interrupt("adopt", "cibadmin --patch <clone")
     domain.run("release", 1, "kemarictl cancel", node="node2")
     domain.run("cancel", node="node2")
     domain.virsh("destroy")
     domain.virsh("undefine")
     guest.backup("node1")("node2")
     assert_kemarictl("node2", f"define {guest.xml} --origin=node2", 0)
-    admin.pcs(f"resource create {guest.name} ocf:kemari:vm promotable")
+    admin.pcs(f"resource enable {guest.resource}")
     guest.write()
     domain.run("release", 1, "runs on node2")
     guest.write()
@@ -190,7 +188,7 @@ def test_abandoned_adoption_is_not_continued(domain, guest):
 
 def test_canceled_adoption_is_not_resumed(domain):
     """A resumed release would skip the checks of the replica."""
-    domain.interrupt("adopt", "cibadmin --modify kemari-definition*")
+    domain.interrupt("adopt", "cibadmin --patch <clone")
     domain.run("cancel", node="node2")
     domain.run("release", 1, "libvirt has another definition")
     domain.run("undefine")
@@ -231,11 +229,12 @@ def test_release_stops_no_other_resource(domain, guest):
         "<resource_ref id='app'/></resource_set></rsc_order>",
     ):
         cib("--create", "constraints", xml)
+        pacemaker.settle()
         domain.run("release", 1, "pcs constraint delete needs")
         cib("--delete", "constraints", xml)
     cib("--create", "constraints",
         "<rsc_order id='likes' first='{}' then='app' kind='Optional'/>")
-    domain.run("release")
+    domain.run("release", 0, "The constraint likes is deleted")
     domain.assert_plain()
 
 
@@ -495,7 +494,7 @@ def test_full_state_directory_does_not_stop_the_guest(domain, lab):
     for command, step, outcome in (
         ("adopt", "virsh destroy", "is back in libvirt"),
         # kemarid may boot it from its reserve before the command notices.
-        ("adopt", "cibadmin --delete-all target-role*",
+        ("adopt", "cibadmin --patch delete target-role*",
          "is back in libvirt|is protected"),
         ("release --save", "virsh --xml=/dev/stdin", "is a plain libvirt"),
         ("release", "virsh destroy", "is a plain libvirt domain"),

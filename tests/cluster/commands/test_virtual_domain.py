@@ -26,7 +26,9 @@ SITE = """<configuration><resources>
 </meta_attributes>
 <utilization id='u'><nvpair id='u1' name='seats' value='3'/></utilization>
 <operations><op id='o' name='monitor' interval='10s' timeout='90s'/>
-<op id='o2' name='start' interval='0' timeout='90s'/></operations>
+<op id='o2' name='start' interval='0' timeout='150s'/>
+<op id='o3' name='stop' interval='0' timeout='5min' on-fail='block'/>
+</operations>
 </primitive></resources><constraints>
 <rsc_location id='home' rsc='{id}' node='node1' score='500'/>
 <rsc_location id='never' rsc='{id}'><rule id='r' score='-INFINITY'>
@@ -70,6 +72,10 @@ def query(scope):
 
 def constraints():
     return {each.get("id"): each.attrib for each in query("constraints").iter()}
+
+
+def lines(xml):
+    return {line.strip() for line in xml.splitlines()}
 
 
 def last_action_of_app():
@@ -117,7 +123,8 @@ def domain(request, guest):
 
 
 def test_adoption_and_release(domain, guest):
-    domain.run("adopt", 0, "replaces the VirtualDomain resource")
+    former = ElementTree.tostring(query("resources").find("*[utilization]"))
+    domain.run("adopt", 0, "does not keep utilization seats=3")
     domain.assert_undisturbed()
     assert not pair.failed_actions()
     now = constraints()
@@ -127,10 +134,15 @@ def test_adoption_and_release(domain, guest):
     assert "rsc-role" not in now["on-fs"] and "role" not in now["r"]
     clone = query("resources").find(f"clone[@id='{guest.resource}']")
     assert clone.findall("*/nvpair[@name='priority'][@value='7']")
-    assert clone.findall("primitive/utilization/nvpair[@name='seats']")
+    assert not clone.findall(".//utilization")
+    assert {(op.get("name"), op.get("timeout"), op.get("on-fail"))
+            for op in clone.iter("op")} >= {
+        ("promote", "150s", None), ("monitor", "90s", None),
+        ("demote", "400s", None), ("stop", "400s", "block")}
 
     domain.run("release", 0, "may run only on node1")
     domain.assert_returned()
+    assert lines(former) <= lines(ElementTree.tostring(query("resources")))
 
 
 def test_killed_commands_are_finished(domain, guest):
