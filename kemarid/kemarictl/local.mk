@@ -93,7 +93,6 @@ kemarictl_SOURCES = \
 	%D%/define/convert.c %D%/define/convert.h \
 	%D%/define/create.c %D%/define/create.h \
 	%D%/define/define.c %D%/define/define.h \
-	%D%/define/definition_conflict.c %D%/define/definition_conflict.h \
 	%D%/define/definition_pin.c %D%/define/definition_pin.h \
 	%D%/define/devices.c \
 	%D%/define/domain_input.c %D%/define/domain_input.h \

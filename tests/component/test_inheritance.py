@@ -83,7 +83,8 @@ def test_each_setting_is_kept_or_named(cluster):
         cluster,
         resources=template + virtual_domain(
             "old", "new", agent="template='base'", shutdown_mode="acpi",
-            inner=pairs("meta_attributes", "old", {"priority": 3, "tint": "red"}),
+            inner=pairs("meta_attributes", "old",
+                        {"priority": 3, "tint": "red"}),
             migration_transport="ssh", migration_speed=9, of_tomorrow=1),
         constraints="<rsc_location id='like' rsc-pattern='^ol' node='node1' "
                     "score='5'/>",
@@ -95,7 +96,8 @@ def test_each_setting_is_kept_or_named(cluster):
                      "</meta_attributes>")
     for named in ("param force_stop=true", "op monitor on-fail=ignore",
                   "migration_transport=ssh, param migration_speed=9: ",
-                  "param of_tomorrow=1", "meta tint=red", "meta requires=quorum",
+                  "param of_tomorrow=1", "meta tint=red",
+                  "meta requires=quorum",
                   "op stop timeout=1h: a guest that shuts down is killed after "
                   "2700 s", "acl own", "location like"):
         assert named in plan

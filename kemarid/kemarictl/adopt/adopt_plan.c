@@ -25,7 +25,6 @@
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/estimate/estimate.h"
 #include "kemarictl/guard/judge.h"
-#include "kemarictl/util/new_name.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
@@ -113,7 +112,6 @@ static kmr_err check_cluster(const struct kmr_ctl_vm *vm,
                             "the domain, or run: kemarictl undefine %s",
                             vm->name, vm->name);
     }
-    TRY(kmr_ctl_new_name_check_id(vm->name));
     TRY(kmr_ctl_release_check_site(vm));
     return kmr_ctl_virtual_domain_check(vm, ret_former);
 }
@@ -227,7 +225,8 @@ static enum kmr_ctl_storage choose_storage(const struct kmr_ctl_args *args,
                : kmr_ctl_storage_mode_choose(domain);
 }
 
-static kmr_err build_definition(struct planning *planning)
+static kmr_err build_definition(struct kmr_ctl_operation *op,
+                                struct planning *planning)
 {
     struct kmr_ctl_transfer *transfer = planning->transfer;
     struct kmr_ctl_definition *definition =
@@ -245,30 +244,24 @@ static kmr_err build_definition(struct planning *planning)
     if (transfer->replicated) {
         definition->origin = g_strdup(planning->vm->node);
     }
-    struct kmr_ctl_conversion conversion = convert(planning);
+    KMR_CTL_CONVERSION_AUTO struct kmr_ctl_conversion conversion =
+        convert(planning);
 
     /* A guest that keeps running has the chain that its QEMU has open. */
     if (planning->plan->method == KMR_CTL_ADOPT_BOOT && chain->len > 0) {
         planning->has_new_chain = true;
         fputs(chain->str, stdout);
     }
-    definition->xml =
-        kmr_ctl_convert_report(&conversion,
-                               kmr_ctl_command_flag(planning->args,
-                                                    "--allow-guest-changes"),
-                               planning->args);
-    kmr_ctl_convert_clear(&conversion);
-    if (!definition->xml) {
-        return kmr_ctl_fail(
-            -EINVAL,
+    TRY(kmr_ctl_convert_accept(
+        op, &conversion,
+        kmr_ctl_text(
             "%s cannot be adopted; fix the errors above, and try again",
-            transfer->vm);
-    }
+            transfer->vm),
+        &definition->xml));
     if (transfer->reserved) {
         TRY(kmr_ctl_reservation_run("show", definition->xml));
     }
     TRY(kmr_ctl_definition_pin(definition, NULL));
-    TRY(kmr_ctl_definition_validate(definition));
     return kmr_ctl_definition_pin_check_tpm(definition->domain);
 }
 
@@ -281,6 +274,7 @@ static kmr_err check_hosts(const struct planning *planning)
         .xml = plan->definition->xml,
         .hosts = kmr_ctl_nodes_hosts(vm->cluster.config, vm->name),
         .source = vm->node,
+        .plan = planning->effects,
         .replicated = planning->transfer->replicated,
         /* A release that is undone has left its replicas on the hosts. */
         .keep_data = vm->unfinished.kind && vm->generation > 0,
@@ -414,11 +408,12 @@ kmr_err kmr_ctl_adopt_plan(struct kmr_ctl_operation *op,
     transfer->virtual_domain = planning.former;
     TRY(kmr_ctl_transfer_save_check(transfer));
     TRY(read_domains(&planning));
-    TRY(build_definition(&planning));
+    TRY(build_definition(op, &planning));
     KMR_CTL_PLAN(effects, KMR_CTL_DEFINE, .vm = vm->name,
                  .xml = plan->definition->xml);
     /* The hosts' checks would advise deleting an image of another VM. */
     TRY(kmr_ctl_judge_plan(&vm->cluster, effects, true, NULL));
+    TRY(kmr_ctl_definition_validate(plan->definition));
     summarize(&planning);
     TRY(plan_resource(&planning));
     puts("Checking the nodes");

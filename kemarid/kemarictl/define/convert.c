@@ -9,6 +9,7 @@
  */
 #include "kemarictl/define/convert.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -17,7 +18,6 @@
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/check.h"
-#include "kemarictl/run/operation.h"
 
 #define ROUNDS_MAX 8 /* guards against edits that never converge */
 
@@ -180,7 +180,8 @@ struct kmr_ctl_conversion kmr_ctl_convert(xmlDoc *doc, bool replicated_disks,
     if (draft.doc) {
         report_boot_risks(doc, draft.doc, &result);
     }
-    if (result.hardware->len > 0 && !allow_guest_changes) {
+    result.lacks_consent = result.hardware->len > 0 && !allow_guest_changes;
+    if (result.lacks_consent) {
         g_string_append_printf(
             result.report,
             "The guest would see the changes of: %s. To have "
@@ -195,22 +196,33 @@ struct kmr_ctl_conversion kmr_ctl_convert(xmlDoc *doc, bool replicated_disks,
     return result;
 }
 
-char *kmr_ctl_convert_report(struct kmr_ctl_conversion *conversion,
-                             bool allow_guest_changes,
-                             const struct kmr_ctl_args *args)
+kmr_err kmr_ctl_convert_accept(struct kmr_ctl_operation *op,
+                               const struct kmr_ctl_conversion *conversion,
+                               const char *refusal, char **ret_xml)
 {
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan risks = {};
+
     fputs(conversion->report->str, stdout);
-    if (conversion->hardware->len > 0 && !allow_guest_changes) {
-        kmr_ctl_operation_asks_for(args, "--allow-guest-changes");
+    if (conversion->lacks_consent) {
+        KMR_CTL_PLAN(&risks, KMR_CTL_RISK, .option = "--allow-guest-changes",
+                     .refusal = refusal);
     }
     if (strstr(conversion->report->str, KMR_FINDING_HOST_ONLY) &&
-        !kmr_ctl_command_flag(args, "--allow-host-network")) {
-        puts("ERROR    a network ends at this host; to accept that, add "
-             "--allow-host-network");
-        kmr_ctl_operation_asks_for(args, "--allow-host-network");
-        return NULL;
+        !kmr_ctl_command_flag(op->args, "--allow-host-network")) {
+        KMR_CTL_PLAN(&risks, KMR_CTL_RISK, .option = "--allow-host-network",
+                     .text = "ERROR    a network ends at this host; to accept "
+                             "that, add --allow-host-network",
+                     .refusal = refusal);
     }
-    return g_steal_pointer(&conversion->xml);
+    /* The rest of the plan depends on these consents, so they come first. */
+    if (risks.effects) {
+        TRY(kmr_ctl_operation_amend(op, &risks));
+    }
+    if (!conversion->xml) {
+        return kmr_ctl_fail(-EINVAL, "%s", refusal);
+    }
+    *ret_xml = g_strdup(conversion->xml);
+    return 0;
 }
 
 void kmr_ctl_convert_clear(struct kmr_ctl_conversion *conversion)

@@ -12,12 +12,13 @@
 #include <glib.h>
 #include <libxml/tree.h>
 
-#include "kemarictl/util/command.h"
+#include "kemarictl/run/operation.h"
 
 struct kmr_ctl_conversion {
-    char *xml;         /* the result, or NULL if the domain is refused */
-    GString *report;   /* a line for each change, error and warning */
-    GString *hardware; /* the devices that change for the guest; may be "" */
+    char *xml;          /* the result, or NULL if the domain is refused */
+    GString *report;    /* a line for each change, error and warning */
+    GString *hardware;  /* the devices that change for the guest; may be "" */
+    bool lacks_consent; /* Those changes are not allowed. */
 };
 
 /*
@@ -28,14 +29,15 @@ struct kmr_ctl_conversion kmr_ctl_convert(xmlDoc *doc, bool replicated_disks,
                                           bool allow_guest_changes);
 
 /*
- * Prints the report. Returns the XML to g_free(), or NULL if the domain is
- * refused, or has a host-only network that `args` does not allow.
+ * Prints the report, and gets the XML to g_free(). Fails with `refusal` if the
+ * domain is refused, or has a host-only network that `op` does not allow.
  */
-char *kmr_ctl_convert_report(struct kmr_ctl_conversion *conversion,
-                             bool allow_guest_changes,
-                             const struct kmr_ctl_args *args);
+kmr_err kmr_ctl_convert_accept(struct kmr_ctl_operation *op,
+                               const struct kmr_ctl_conversion *conversion,
+                               const char *refusal, char **ret_xml);
 
-/* Frees the members of `conversion`. */
+/* Frees its members. The attribute does so at the end of a scope. */
 void kmr_ctl_convert_clear(struct kmr_ctl_conversion *conversion);
+#define KMR_CTL_CONVERSION_AUTO __attribute__((cleanup(kmr_ctl_convert_clear)))
 
 #endif

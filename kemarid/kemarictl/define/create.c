@@ -69,7 +69,7 @@ static bool has_data(const struct kmr_ctl_domain *domain)
     return false;
 }
 
-kmr_err kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
+kmr_err kmr_ctl_create_convert(struct kmr_ctl_operation *op,
                                struct kmr_ctl_definition *new, bool installs)
 {
     struct kmr_ctl_domain *domain = NULL;
@@ -78,17 +78,15 @@ kmr_err kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
     bool allowed = installs ||
                    kmr_ctl_command_flag(op->args, "--allow-guest-changes") ||
                    (is_here(op, new) && !has_data(domain));
-    struct kmr_ctl_conversion conversion =
+    KMR_CTL_CONVERSION_AUTO struct kmr_ctl_conversion conversion =
         kmr_ctl_convert(domain->root->doc,
                         new->storage == KMR_CTL_STORAGE_REPLICATED, allowed);
-    char *xml = kmr_ctl_convert_report(&conversion, allowed, op->args);
+    char *xml = NULL;
 
-    kmr_ctl_convert_clear(&conversion);
-    if (!xml) {
-        return kmr_ctl_fail(-EINVAL,
-                            "%s cannot be protected; fix the errors above",
-                            new->vm);
-    }
+    TRY(kmr_ctl_convert_accept(
+        op, &conversion,
+        kmr_ctl_text("%s cannot be protected; fix the errors above", new->vm),
+        &xml));
     g_free(new->xml);
     new->xml = xml;
     return 0;

@@ -19,7 +19,7 @@ bool kmr_ctl_create_is_new(const struct kmr_ctl_operation *op);
  * Replaces the devices of `new` that cannot be protected, as `adopt` does. A
  * guest that `installs` itself, or has empty disks, needs no consent for that.
  */
-kmr_err kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
+kmr_err kmr_ctl_create_convert(struct kmr_ctl_operation *op,
                                struct kmr_ctl_definition *new, bool installs);
 
 /* Checks that `new` can start on all hosts, and plans the boot. */

@@ -127,7 +127,7 @@ static bool is_converted(const struct kmr_ctl_define *define)
     return define->starts || define->input.installs;
 }
 
-static kmr_err complete(const struct kmr_ctl_operation *op)
+static kmr_err complete(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_define *define = op->state;
 

@@ -27,7 +27,6 @@
 #define SAMPLE_BYTES (32 << 10)
 #define SAMPLES_AT_START 64
 #define SAMPLES_SPREAD 32
-#define NVRAM_DEFAULT "/var/lib/libvirt/qemu/nvram/%s_VARS.fd"
 
 /* ---- Lists ---- */
 
@@ -60,38 +59,6 @@ static struct kmr_ctl_image new_image(const char *name,
     return (struct kmr_ctl_image){
         .name = name, .kind = kind, .path = path, .format = "", .identity = ""
     };
-}
-
-bool kmr_ctl_replica_images_source_path(const xmlNode *node,
-                                        char ret_path[PATH_MAX])
-{
-    const xmlNode *source = kmr_xml_child(node, "source");
-
-    return (kmr_xml_prop(source, "file", ret_path, PATH_MAX) ||
-            kmr_xml_prop(source, "dev", ret_path, PATH_MAX)) &&
-           ret_path[0] == '/';
-}
-
-/* The path is the text of <nvram>, or its <source>, or libvirt's default. */
-char *kmr_ctl_replica_images_nvram(const struct kmr_domxml *dom)
-{
-    const xmlNode *os =
-        kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "os");
-    const xmlNode *nvram = kmr_xml_child(os, "nvram");
-    g_autofree char *text = kmr_xml_text(nvram);
-    char path[PATH_MAX];
-
-    if (text && text[0] == '/') {
-        return g_strdup(text);
-    }
-    if (kmr_ctl_replica_images_source_path(nvram, path)) {
-        return g_strdup(path);
-    }
-    if (nvram || kmr_xml_prop_is(os, "firmware", "efi") ||
-        kmr_xml_prop_is(kmr_xml_child(os, "loader"), "type", "pflash")) {
-        return g_strdup_printf(NVRAM_DEFAULT, kmr_domxml_domain_name(dom));
-    }
-    return NULL;
 }
 
 static bool is_local(const struct kmr_ctl_disk *disk)

@@ -54,16 +54,6 @@ struct kmr_ctl_image {
     "devices/disk//backingStore/source/@file | os/kernel | os/initrd | " \
     "os/acpi/table)"
 
-/*
- * Gets the local path in the <source> of `node`, such as a <disk>. Returns
- * false if there is none.
- */
-bool kmr_ctl_replica_images_source_path(const xmlNode *node,
-                                        char ret_path[PATH_MAX]);
-
-/* Returns the path of the UEFI variables of `dom` to g_free(), or NULL. */
-char *kmr_ctl_replica_images_nvram(const struct kmr_domxml *dom);
-
 /* ---- Lists ---- */
 
 /*

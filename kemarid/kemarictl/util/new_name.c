@@ -35,10 +35,3 @@ kmr_err kmr_ctl_new_name_check(const char *name)
     }
     return 0;
 }
-
-kmr_err kmr_ctl_new_name_check_id(const char *vm)
-{
-    g_autofree char *name = kmr_vm_id_name(vm);
-
-    return kmr_ctl_new_name_check(name);
-}

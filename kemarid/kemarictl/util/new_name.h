@@ -9,7 +9,4 @@
 /* Refuses a domain's name that libvirt forbids, or with a control character. */
 kmr_err kmr_ctl_new_name_check(const char *name);
 
-/* Does the same for the name from which the ID `vm` was derived. */
-kmr_err kmr_ctl_new_name_check_id(const char *vm);
-
 #endif

@@ -49,7 +49,7 @@ def test_restore(site):
 
 @cases("command, step", adopt_early=("adopt", "cibadmin --patch <clone"),
        adopt_copying=("adopt", "virsh fd:kemari*"),
-       release=("release", "crm_resource Stopped"))
+       release=("release", "cibadmin --patch Stopped*"))
 def test_transfer(lab, guest, command, step):
     lab.once(adoption.install_wrappers)
     domain = adoption.Domain(guest)
