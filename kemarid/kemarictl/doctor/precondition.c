@@ -81,20 +81,3 @@ kmr_err kmr_ctl_precondition_check_boot(struct kmr_ctl_cluster *cluster,
     QUIETLY(establish(cluster, stderr));
     return 0;
 }
-
-kmr_err kmr_ctl_precondition_require(enum kmr_ctl_occasion occasion,
-                                     const char *vm, bool shared)
-{
-    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
-
-    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_FACTS_PARTS));
-    return kmr_ctl_precondition_check(&cluster, occasion, vm, shared);
-}
-
-kmr_err kmr_ctl_precondition_establish(void)
-{
-    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
-
-    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
-    return kmr_ctl_precondition_provide(&cluster);
-}

@@ -46,9 +46,4 @@ kmr_err kmr_ctl_precondition_provide(struct kmr_ctl_cluster *cluster);
 kmr_err kmr_ctl_precondition_check_boot(struct kmr_ctl_cluster *cluster,
                                         const char *node);
 
-/* These load a snapshot of their own, for the callers that have none yet. */
-kmr_err kmr_ctl_precondition_require(enum kmr_ctl_occasion occasion,
-                                     const char *vm, bool shared);
-kmr_err kmr_ctl_precondition_establish(void);
-
 #endif
