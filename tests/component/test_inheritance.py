@@ -173,6 +173,10 @@ def test_release_asks_the_scheduler_for_dependents(cluster):
     assert "service would be stopped" in plan_release(
         cluster, 1, tags="<tag id='vms'><obj_ref id='vm0-clone'/></tag>",
         constraints="<rsc_order id='after' first='vms' then='service'/>")
-    assert "The constraint likes is deleted" in plan_release(
-        cluster, 0, constraints="<rsc_order id='likes' first='vm0-clone' "
+    # After a clone with clone-min, even an optional ordering binds.
+    assert "service would be stopped" in plan_release(
+        cluster, 1, constraints="<rsc_order id='after' first='vm0-clone' "
                                 "then='service' kind='Optional'/>")
+    assert "The constraint likes is deleted" in plan_release(
+        cluster, 0, constraints="<rsc_colocation id='likes' rsc='service' "
+                                "with-rsc='vm0-clone' score='10'/>")

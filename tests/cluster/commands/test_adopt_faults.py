@@ -224,6 +224,7 @@ def test_release_stops_no_other_resource(domain, guest):
         "<primitive id='app' class='ocf' provider='pacemaker' type='Dummy'/>")
     for xml in (
         "<rsc_order id='needs' first='{}' then='app'/>",
+        "<rsc_order id='needs' first='{}' then='app' kind='Optional'/>",
         "<rsc_colocation id='needs' rsc='app' with-rsc='{}' score='INFINITY'/>",
         "<rsc_order id='needs'><resource_set id='set'><resource_ref id='{}'/>"
         "<resource_ref id='app'/></resource_set></rsc_order>",
@@ -233,7 +234,7 @@ def test_release_stops_no_other_resource(domain, guest):
         domain.run("release", 1, "pcs constraint delete needs")
         cib("--delete", "constraints", xml)
     cib("--create", "constraints",
-        "<rsc_order id='likes' first='{}' then='app' kind='Optional'/>")
+        "<rsc_colocation id='likes' rsc='app' with-rsc='{}' score='10'/>")
     domain.run("release", 0, "The constraint likes is deleted")
     domain.assert_plain()
 
