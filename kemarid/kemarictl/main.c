@@ -44,7 +44,7 @@ static int run(const struct kmr_ctl_args *args)
             kmr_ctl_fail(-EPERM,
                          "permission denied: only root may run this command"));
     }
-    if (command->group == KMR_CTL_GROUP_INTERNAL || !command->declares) {
+    if (command->group == KMR_CTL_GROUP_INTERNAL) {
         kmr_ctl_effect_exempt();
     }
     return command->main ? command->main(args) : kmr_ctl_operation_main(args);

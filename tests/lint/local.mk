@@ -4,6 +4,7 @@ lint_tests = \
 	tests/lint/tidy \
 	tests/lint/checkpatch \
 	tests/lint/core-includes \
+	tests/lint/effects \
 	tests/lint/engine-includes \
 	tests/lint/exempt \
 	tests/lint/layers \

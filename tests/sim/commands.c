@@ -274,7 +274,6 @@ KMR_CTL_COMMAND(declare) = {
     .summary = "Have the guard judge any plan",
     .destructive = true,
     .state_size = sizeof(json_t *),
-    .declares = true,
     .parse = parse,
     .check = check,
     .run = run,

@@ -494,7 +494,6 @@ KMR_CTL_COMMAND(adopt) = {
     .summary = "Protect a domain of this node's libvirt",
     .leaves = KMR_CTL_UNFINISHED_TRANSFER,
     .finishes = KMR_CTL_UNFINISHED_TRANSFER,
-    .declares = true,
     .state_size = sizeof(struct adoption),
     .check = check,
     .run = run,

@@ -526,7 +526,6 @@ KMR_CTL_COMMAND(release) = {
     .summary = "Give a VM on this node back to plain libvirt",
     .leaves = KMR_CTL_UNFINISHED_TRANSFER,
     .finishes = KMR_CTL_UNFINISHED_TRANSFER,
-    .declares = true,
     .state_size = sizeof(struct release),
     .check = check,
     .run = run,

@@ -351,7 +351,6 @@ KMR_CTL_COMMAND(backup) = {
     .main = backup_main,
     .waits_for = "site", /* Its timer must not make a nightly backup fail. */
     .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
-    .declares = true,
     .state_size = sizeof(struct request),
     .selects = selects,
     .parse = parse,

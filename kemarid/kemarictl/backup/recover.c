@@ -291,7 +291,6 @@ KMR_CTL_COMMAND(recover) = {
     .options = options,
     .group = KMR_CTL_GROUP_BACKUP,
     .summary = "Make a new VM from a backup",
-    .declares = true,
     .state_size = sizeof(struct recovery),
     .parse = parse,
     .check = check,

@@ -321,7 +321,6 @@ KMR_CTL_COMMAND(restore) = {
     .group = KMR_CTL_GROUP_BACKUP,
     .summary = "Roll a VM back to a backup, or undo that",
     .needs = KMR_CTL_NEEDS_DEFINITION | KMR_CTL_NEEDS_RESOURCE,
-    .declares = true,
     .destructive = true,
     .leaves = KMR_CTL_UNFINISHED_RESTORE,
     .finishes = KMR_CTL_UNFINISHED_RESTORE,

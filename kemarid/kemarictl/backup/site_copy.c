@@ -315,7 +315,6 @@ KMR_CTL_COMMAND(site_sync) = {
     .needs = KMR_CTL_NEEDS_SITE,
     /* A marker prevents only a copy. */
     .tolerates = KMR_CTL_UNFINISHED_ANY | KMR_CTL_UNFINISHED_RENAME,
-    .declares = true,
     .state_size = sizeof(struct kmr_ctl_site),
     .selects = is_in_charge,
     .check = check_sync,
@@ -400,7 +399,6 @@ KMR_CTL_COMMAND(site_demote) = {
              KMR_CTL_NEEDS_RESOURCE,
     .leaves = KMR_CTL_UNFINISHED_DEMOTE,
     .finishes = KMR_CTL_UNFINISHED_DEMOTE,
-    .declares = true,
     .state_size = sizeof(struct kmr_ctl_site),
     .check = check_demote,
     .run = demote,

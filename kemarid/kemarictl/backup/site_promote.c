@@ -366,7 +366,6 @@ KMR_CTL_COMMAND(site_promote) = {
     .finishes = KMR_CTL_UNFINISHED_PROMOTE | KMR_CTL_UNFINISHED_DEMOTE |
                 KMR_CTL_UNFINISHED_RESTORE,
     .state_size = sizeof(struct promotion),
-    .declares = true,
     .check = check,
     .run = promote,
 };
@@ -419,7 +418,6 @@ KMR_CTL_COMMAND(site_cancel) = {
     .summary = "Give up an interrupted promotion",
     .needs = KMR_CTL_NEEDS_SITE,
     .finishes = KMR_CTL_UNFINISHED_PROMOTE,
-    .declares = true,
     .check = check_cancel,
     .run = cancel,
 };

@@ -219,7 +219,6 @@ KMR_CTL_COMMAND(site_setup) = {
     .needs = KMR_CTL_NEEDS_DEFINITION,
     /* To finish another operation, the directories may have to change. */
     .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
-    .declares = true,
     .check = check,
     .run = set_up,
 };

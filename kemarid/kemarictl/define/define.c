@@ -362,7 +362,6 @@ KMR_CTL_COMMAND(define) = {
     .finishes = KMR_CTL_UNFINISHED_CREATE,
     .tolerates = KMR_CTL_UNFINISHED_ANY &
                  ~(KMR_CTL_UNFINISHED_TRANSFER | KMR_CTL_UNFINISHED_REMOVE),
-    .declares = true,
     .state_size = sizeof(struct kmr_ctl_define),
     .parse = parse,
     .check = kmr_ctl_define_check,

@@ -264,7 +264,6 @@ KMR_CTL_COMMAND(domrename) = {
     .summary = "Rename a stopped VM",
     .leaves = KMR_CTL_UNFINISHED_RENAME,
     .finishes = KMR_CTL_UNFINISHED_RENAME,
-    .declares = true,
     .state_size = sizeof(struct renaming),
     .parse = parse,
     .check = check,

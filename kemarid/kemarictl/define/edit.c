@@ -121,7 +121,6 @@ KMR_CTL_COMMAND(edit) = {
     .summary = "Edit a VM's domain XML, for its next boot",
     .details = "Without an option, the XML opens in an editor.",
     .unprivileged = true,
-    .declares = true,
     .state_size = sizeof(struct edit),
     .parse = parse,
     .check = check,

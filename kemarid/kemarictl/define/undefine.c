@@ -286,7 +286,6 @@ KMR_CTL_COMMAND(undefine) = {
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Remove a stopped VM, with its resource and its records",
     .unprivileged = true,
-    .declares = true,
     .destructive = true,
     .leaves = KMR_CTL_UNFINISHED_REMOVE,
     .finishes = KMR_CTL_UNFINISHED_REMOVE | KMR_CTL_UNFINISHED_CREATE,

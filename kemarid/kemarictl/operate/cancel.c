@@ -91,7 +91,6 @@ KMR_CTL_COMMAND(cancel) = {
     .group = KMR_CTL_GROUP_RECOVERY,
     .summary = "Give up an interrupted operation, if that is safe",
     .finishes = KMR_CTL_UNFINISHED_ANY,
-    .declares = true,
     .state_size = sizeof(struct kmr_ctl_move_disk),
     .check = check,
     .run = cancel,

@@ -281,7 +281,6 @@ KMR_CTL_COMMAND(drain) = {
     /* Two drains could each count on the node that the other one empties. */
     .lock = KMR_CTL_LOCK_CLUSTER,
     .moves_guests = true,
-    .declares = true,
     .state_size = sizeof(struct kmr_ctl_drain),
     .parse = parse,
     .check = check,

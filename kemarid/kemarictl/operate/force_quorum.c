@@ -94,7 +94,6 @@ KMR_CTL_COMMAND(force_quorum) = {
     .details = "Power the lost nodes off first, or the guest may run twice.",
     .lock = KMR_CTL_LOCK_NONE,
     .destructive = true,
-    .declares = true,
     .state_size = sizeof(struct kmr_info_preview),
     .check = check,
     .run = run,

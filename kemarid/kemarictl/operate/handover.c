@@ -96,7 +96,6 @@ KMR_CTL_COMMAND(handover) = {
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
     .moves_guests = true,
-    .declares = true,
     .destructive = true, /* The standby's replica may be known to differ. */
     .check = check_handover,
     .run = move,
@@ -110,7 +109,6 @@ KMR_CTL_COMMAND(takeover) = {
     .summary = "Make the standby take over, if that is safe (failover)",
     .lock = KMR_CTL_LOCK_NONE,
     .moves_guests = true,
-    .declares = true,
     .check = check_takeover,
     .run = move,
 };
@@ -193,7 +191,6 @@ KMR_CTL_COMMAND(drill) = {
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
     .moves_guests = true,
-    .declares = true,
     .check = check_drill,
     .run = drill,
 };

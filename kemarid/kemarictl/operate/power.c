@@ -82,7 +82,6 @@ KMR_CTL_COMMAND(start) = {
     .needs = KMR_CTL_NEEDS_DEFINITION,
     .finishes = KMR_CTL_UNFINISHED_CREATE,
     .tolerates = KMR_CTL_UNFINISHED_DEVICE,
-    .declares = true,
     .check = check_start,
     .run = start,
 };
@@ -218,7 +217,6 @@ KMR_CTL_COMMAND(stop) = {
     /* A transfer may have the guest's only memory in a paused QEMU. */
     .tolerates = (KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER) |
                  KMR_CTL_UNFINISHED_RENAME,
-    .declares = true,
     .destructive = true, /* A QEMU may have the only copy of a disk. */
     .parse = parse_stop,
     .check = check_stop,
@@ -252,7 +250,6 @@ KMR_CTL_COMMAND(reset) = {
     .summary = "Reset a hung guest, which loses its unsaved data",
     .lock = KMR_CTL_LOCK_NONE, /* A backup may hold the lock for hours. */
     .needs = KMR_CTL_NEEDS_GUEST,
-    .declares = true,
     .check = check_reset,
     .run = reset,
 };

@@ -157,7 +157,6 @@ KMR_CTL_COMMAND(protect) = {
     .lock = KMR_CTL_LOCK_NONE,
     .finishes = KMR_CTL_UNFINISHED_PROTECT,
     .tolerates = KMR_CTL_UNFINISHED_ANY,
-    .declares = true,
     .check = check_protect,
     .run = protect,
 };
@@ -225,7 +224,6 @@ KMR_CTL_COMMAND(unprotect) = {
     .group = KMR_CTL_GROUP_OPERATION,
     .summary = "Let a VM run without a standby for a limited time",
     .needs = KMR_CTL_NEEDS_GUEST,
-    .declares = true,
     .state_size = sizeof(unsigned),
     .parse = parse_duration,
     .check = check_unprotect,
@@ -255,6 +253,5 @@ KMR_CTL_COMMAND(resync) = {
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
     .needs = KMR_CTL_NEEDS_GUEST,
-    .declares = true,
     .run = resync,
 };

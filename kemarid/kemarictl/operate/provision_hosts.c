@@ -91,7 +91,6 @@ KMR_CTL_COMMAND(provision) = {
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Give a new or reinstalled host the images that it lacks",
     .needs = KMR_CTL_NEEDS_DEFINITION,
-    .declares = true,
     .state_size = sizeof(struct kmr_ctl_provision),
     .selects = selects,
     .check = check,

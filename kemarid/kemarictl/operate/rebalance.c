@@ -281,7 +281,6 @@ KMR_CTL_COMMAND(rebalance) = {
     .summary = "Spread the guests and standbys evenly over the nodes",
     .unprivileged = true,
     .moves_guests = true,
-    .declares = true,
     .state_size = sizeof(struct kmr_ctl_standby_places),
     .check = check,
     .run = rebalance,

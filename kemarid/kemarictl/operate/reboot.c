@@ -200,7 +200,6 @@ KMR_CTL_COMMAND(reboot) = {
     .summary = "Shut a guest down, and boot it with its present definition",
     .needs = KMR_CTL_NEEDS_GUEST | KMR_CTL_NEEDS_RESOURCE |
              KMR_CTL_NEEDS_DEFINITION,
-    .declares = true,
     .destructive = true, /* A QEMU may have the only copy of a disk. */
     .state_size = sizeof(struct reboot),
     .check = check,

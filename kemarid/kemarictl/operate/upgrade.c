@@ -341,7 +341,6 @@ KMR_CTL_COMMAND(upgrade) = {
     .summary = "Move running guests to the newest installed QEMU",
     .needs = KMR_CTL_NEEDS_RESOURCE,
     .moves_guests = true,
-    .declares = true,
     .state_size = sizeof(struct target),
     .selects = is_running,
     .parse = parse,

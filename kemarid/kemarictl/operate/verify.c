@@ -232,7 +232,6 @@ KMR_CTL_COMMAND(verify) = {
     .needs = KMR_CTL_NEEDS_GUEST,
     .destructive = true,
     .moves_guests = true,
-    .declares = true,
     .selects = selects,
     .parse = parse,
     .check = check,

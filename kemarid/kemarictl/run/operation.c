@@ -23,7 +23,6 @@
 #include "kemarictl/util/interrupt.h"
 
 #define CLUSTER_LOCK "standby-mode"
-#define PREVIEW_FILE KMR_CTL_RUN_DIR "/%s.preview"
 
 /* ---- Signals ---- */
 
@@ -113,77 +112,6 @@ static kmr_err prepare(struct kmr_ctl_operation *op)
     }
     TRY(kmr_ctl_vm_refresh(&op->vm));
     return kmr_ctl_vm_require(&op->vm, op->args->command->needs);
-}
-
-/* ---- The consent ---- */
-
-void kmr_ctl_operation_loses(struct kmr_ctl_operation *op, const char *format,
-                             ...)
-{
-    size_t start = op->losses->len;
-    va_list args;
-
-    va_start(args, format);
-    g_string_append_vprintf(op->losses, format, args);
-    va_end(args);
-    puts(op->losses->str + start);
-    g_string_append_c(op->losses, '\n');
-}
-
-void kmr_ctl_operation_asks_for(const struct kmr_ctl_args *args,
-                                const char *option)
-{
-    const struct kmr_ctl_option *o = args->command->options;
-
-    for (; kmr_ctl_command_flag(args, "--dry-run") && o && o->name; o++) {
-        if (g_str_equal(o->name, option)) {
-            printf("CONSENT  %s  %s\n", option, o->help);
-        }
-    }
-}
-
-/* A preview is a command's name, followed by the losses. */
-static bool exceeds(const char *preview, const char *earlier)
-{
-    g_auto(GStrv) now = g_strsplit(preview, "\n", -1);
-    g_auto(GStrv) seen = g_strsplit(earlier, "\n", -1);
-
-    for (char **line = now; *line && g_strcmp0(now[0], seen[0]) == 0; line++) {
-        if (!g_strv_contains((const char *const *)seen, *line)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Remembers a preview, and fails if the user has yet to accept it. */
-static kmr_err check_consent(const struct kmr_ctl_operation *op)
-{
-    g_autofree char *path = g_strdup_printf(PREVIEW_FILE, op->vm.name);
-    g_autofree char *earlier = NULL;
-    g_autofree char *preview =
-        g_strconcat(op->args->command->name, "\n", op->losses->str, NULL);
-    bool changed = kmr_ctl_command_flag(op->args, "--accept-data-loss") &&
-                   g_file_get_contents(path, &earlier, NULL, NULL) &&
-                   exceeds(preview, earlier);
-
-    /* A timer's `verify` must not replace the preview of another command. */
-    if (op->losses->len == 0) {
-        return 0;
-    }
-    if (!op->dry_run && !changed && op->accepted) {
-        unlink(path);
-        return 0;
-    }
-    g_file_set_contents_full(path, preview, -1, G_FILE_SET_CONTENTS_NONE, 0600,
-                             NULL);
-    return op->dry_run
-               ? 0
-               : kmr_ctl_fail(
-                     -ECANCELED, "nothing was changed%s",
-                     changed ? ", because the last preview did not list all of "
-                               "this; to accept it, repeat the command"
-                             : "; to proceed, add --accept-data-loss");
 }
 
 /* ---- The phases ---- */
@@ -305,11 +233,8 @@ static kmr_err apply(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_command *command = op->args->command;
     struct kmr_ctl_unfinished *record = &op->record;
-    int err;
 
-    if (command->declares) {
-        kmr_ctl_approval_open_gate(op);
-    }
+    kmr_ctl_approval_open_gate(op);
     if (command->moves_guests) {
         TRY(kmr_ctl_operation_watch_guests(op));
     }
@@ -322,12 +247,14 @@ static kmr_err apply(struct kmr_ctl_operation *op)
         set_last_words(record);
     }
     /* A drain that begins from now on finds the record. */
-    if ((err = check_node(op))) {
+    int err = check_node(op);
+
+    if (err) {
         op->unfinished = op->resuming;
+    } else if (op->resuming && command->resume) {
+        err = command->resume(op);
     } else {
-        err = call(op->resuming && command->resume ? command->resume
-                                                   : command->run,
-                   op);
+        err = call(command->run, op);
     }
     if (err && op->wants_undo) {
         err = undo(op);
@@ -380,9 +307,6 @@ static int run_phases(struct kmr_ctl_operation *op)
     if (err) {
         return err == -ENOKEY ? KMR_CTL_USAGE : exit_status(err);
     }
-    if (command->destructive && check_consent(op) != 0) {
-        return KMR_CTL_USAGE;
-    }
     if (op->dry_run) {
         puts("This was a dry run, which has changed nothing.");
         return KMR_CTL_SUCCESS;
@@ -398,16 +322,13 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
     const struct kmr_ctl_command *command = args->command;
     g_autofree char *line = kmr_ctl_command_line(args), *error = NULL;
     g_autofree void *state = g_malloc0(command->state_size);
-    g_autoptr(GString) losses = g_string_new(NULL);
     struct kmr_ctl_operation op = {
         .args = args,
         .state = state,
         .dry_run = kmr_ctl_command_flag(args, "--dry-run"),
         .vm = { .name = vm, .pair = kmr_ctl_pair_status_none() },
         .locking = command->lock,
-        .accepted = kmr_ctl_command_flag(args, "--accept-data-loss"),
         .record.kind = command->leaves,
-        .losses = losses,
     };
     int status;
 

@@ -54,7 +54,6 @@ struct kmr_ctl_operation {
     /* With this verb, "VERB VM now?" on a terminal can give any consent. */
     const char *question;
     void (*idle)(void *op); /* is called each second during that; optional */
-    bool accepted;          /* TEMPORARY: The user consents to the losses. */
     bool needs_node; /* The guest can run only on this node (drained.h). */
     struct kmr_ctl_unfinished record; /* `finish` is this command line. */
 
@@ -67,7 +66,6 @@ struct kmr_ctl_operation {
     struct kmr_ctl_lock *lock;         /* private */
     struct kmr_ctl_approval *approval; /* private */
     uint64_t loaded_ms, judged_ms;     /* private */
-    GString *losses;                   /* private */
     json_t *guests;                    /* private */
 };
 
@@ -83,23 +81,6 @@ int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm);
  */
 kmr_err kmr_ctl_operation_amend(struct kmr_ctl_operation *op,
                                 const struct kmr_ctl_plan *more);
-
-/*
- * TEMPORARY: Declare OVERWRITE, DELETE or GIVE_UP instead.
- * Prints one line about data that `run` will give up, and so requires
- * --accept-data-loss. That option is refused if the user has seen a preview
- * that lacked the line. So the line must not depend on the present time.
- */
-void kmr_ctl_operation_loses(struct kmr_ctl_operation *op, const char *format,
-                             ...) G_GNUC_PRINTF(2, 3);
-
-/*
- * TEMPORARY: Declare a RISK instead.
- * In a dry run, prints that the real one would ask for the command's `option`.
- * The Cockpit page makes a checkbox of each such line.
- */
-void kmr_ctl_operation_asks_for(const struct kmr_ctl_args *args,
-                                const char *option);
 
 /*
  * Does steps 2 and 3 for an operation that needs the VM's lock only at times.

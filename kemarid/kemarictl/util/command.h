@@ -107,7 +107,6 @@ struct kmr_ctl_command {
     enum kmr_ctl_locking lock;
     const char *waits_for; /* a command whose lock is awaited, or NULL */
     unsigned needs;        /* of enum kmr_ctl_need */
-    bool declares;         /* TEMPORARY: Its steps need approved effects. */
     bool destructive;      /* It has the option --accept-data-loss. */
     bool moves_guests;     /* It fails if its guests do not keep running. */
     /* These three are sets of enum kmr_ctl_unfinished_kind. */
