@@ -232,7 +232,7 @@ static kmr_err take_from_libvirt(struct adoption *adoption)
 
     TRY(kmr_ctl_undo_space_reserve(transfer->vm, 0));
     TRY(kmr_ctl_transfer_tpm_keep(transfer));
-    /* libvirt deletes the TPM's state if a domain stops after it is undefined. */
+    /* libvirt deletes the TPM's state if an undefined domain stops. */
     if (method == KMR_CTL_ADOPT_BOOT && transfer->running) {
         puts("Shutting the guest down");
         TRY(kmr_ctl_local_domain_shut_down(transfer->vm));

@@ -369,7 +369,7 @@ static kmr_err plan_pause(const struct planning *planning)
     const char *vm = planning->vm->name;
     const struct kmr_ctl_adopt_plan *plan = planning->plan;
 
-    /* An adoption that undoes a release has no other way back, and cannot ask. */
+    /* An adoption that undoes a release has no other way back. */
     if (!planning->transfer->transient) {
         TRY(kmr_ctl_pending_changes_plan(planning->effects, vm,
                                          !plan->provision.keep_data));

@@ -85,8 +85,8 @@ kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster,
                                xmlNode *config);
 
 /*
- * These split a commit for a paused guest, which must wait for only one process.
- * The first does all that can be done ahead, and gets a scratch value. The second
+ * These split a commit, so that a paused guest waits for only one process. The
+ * first does all that can be done ahead, and gets a scratch value. The second
  * leaves each snapshot as it is.
  */
 kmr_err kmr_ctl_cluster_prepare(const struct kmr_ctl_cluster *cluster,

@@ -31,10 +31,11 @@ static void add(struct listing *listing, const char *prefix, const char *name,
         .value = value,
         .has_rule = has_rule,
     };
+    size_t position = 0;
 
-    for (size_t i = 0; i < listing->overriding; i++) {
-        if (!listing->settings[i]->has_rule &&
-            g_str_equal(listing->settings[i]->key, setting.key)) {
+    KMR_INFO_EACH(earlier, listing->settings) {
+        if (position++ < listing->overriding && !earlier->has_rule &&
+            g_str_equal(earlier->key, setting.key)) {
             return;
         }
     }
@@ -131,7 +132,7 @@ static void add_defaults(struct listing *listing)
                                             ".//op_expression/@name='%s']",
                               action));
     }
-    /* A clone's guest gets only a part of this timeout, and in another action. */
+    /* A clone's guest gets only a part of this timeout, and in a demote. */
     add_sets(listing, "op stop ", op_defaults,
              "meta_attributes[not(.//rsc_expression)]"
              "[.//op_expression/@name='stop']");

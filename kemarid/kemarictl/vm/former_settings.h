@@ -12,8 +12,8 @@
 
 struct kmr_ctl_former_setting {
     /*
-     * This is "param NAME", "meta NAME", "op ACTION NAME", "utilization NAME" or
-     * "description". For another element, it is "acl ID", "ban ID",
+     * This is "param NAME", "meta NAME", "op ACTION NAME", "utilization NAME"
+     * or "description". For another element, it is "acl ID", "ban ID",
      * "location ID" or "reference from ID", and the value is NULL.
      */
     const char *key;

@@ -104,8 +104,8 @@ static const char *keep_shutdown_time(
 }
 
 /*
- * Pacemaker would count it for each instance, and so on all hosts, although only
- * two have a QEMU. Other resources would then be stopped for lack of room.
+ * Pacemaker would count it for each instance, and so on all hosts, although
+ * only two have a QEMU. Other resources would then be stopped for lack of room.
  */
 static const char *drop_utilization(const struct heir *heir,
                                     const struct kmr_ctl_former_setting *)

@@ -359,7 +359,7 @@ static kmr_err restore(struct kmr_ctl_cluster *cluster, xmlNode *config,
                            kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID "-ban", vm)));
     TRY(kmr_ctl_cluster_commit(cluster, config));
     TRY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CIB));
-    /* A needless refresh would restart the dependents that it may still have. */
+    /* A needless refresh would restart any dependents that it still has. */
     if (kmr_xml_findf(cluster->cib,
                       ONLINE "/" HISTORY "[../@type!='VirtualDomain']", id)) {
         TRY(kmr_ctl_cluster_reprobe(id, NULL));
@@ -381,7 +381,7 @@ static kmr_err restore(struct kmr_ctl_cluster *cluster, xmlNode *config,
     return 0;
 }
 
-/* Gives the clone the placeholder's constraints, but not an earlier release's. */
+/* Gives the clone all constraints but the pin of an earlier release. */
 static kmr_err hand_to_clone(xmlNode *config, const char *vm)
 {
     TRY(kmr_ctl_cib_remove(config, kmr_ctl_text(RELEASED_PIN, vm)));
