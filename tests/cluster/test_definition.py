@@ -232,7 +232,7 @@ def test_killed_define_is_all_or_nothing(defined, stored):
     before = dumpxml(defined)
     wrapper = live_path("node1", "/run/cibadmin")
     real = '/usr/sbin/cibadmin "$@"'
-    wrapper.write_text(f'#!/bin/sh\n[ "$1" = --modify ] || exec {real}\n'
+    wrapper.write_text(f'#!/bin/sh\n[ "$1" = --patch ] || exec {real}\n'
                        f'{real if stored else ""}\nkill -9 $PPID\n')
     wrapper.chmod(0o755)
     assert "status 137" in pair.output(

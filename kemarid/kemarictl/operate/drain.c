@@ -28,6 +28,12 @@ static kmr_err load(struct kmr_ctl_cluster *cluster, const char *node)
 {
     TRY(kmr_ctl_error_prefix(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_ALL),
                              "%s is unchanged: ", node));
+    if (!cluster->status->quorate) {
+        return kmr_ctl_fail(-ENOLINK,
+                            "%s is unchanged: this node has no quorum; start "
+                            "more nodes, and try again",
+                            node);
+    }
     if (!kmr_info_contains(kmr_ctl_nodes_all(cluster->config), node)) {
         return kmr_ctl_fail(-ENOENT, "no such node: %s; see kemarictl overview",
                             node);

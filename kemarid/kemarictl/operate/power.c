@@ -33,6 +33,8 @@ static kmr_err check_start(struct kmr_ctl_operation *op)
     }
     if (!vm->resource.running) {
         TRY(kmr_ctl_changed_replica_check(vm));
+        /* Its inspections may have found an image that was put back. */
+        TRY(kmr_ctl_vm_refresh(vm));
     }
     if (!vm->has_resource) {
         kmr_ctl_plan_summarize(&op->plan,

@@ -123,6 +123,19 @@ static kmr_err check_standby(const struct kmr_ctl_vm *vm)
     return *mismatch ? kmr_ctl_fail(-EIO, "%s", mismatch) : 0;
 }
 
+/* The guard would refuse this, too, but its advice upgrades only one QEMU. */
+static kmr_err check_primary(const struct kmr_ctl_vm *vm)
+{
+    if (!kmr_ctl_pair_status_network_is(vm->pair, "host-only")) {
+        return 0;
+    }
+    return kmr_ctl_fail(
+        -EIO,
+        "%s; to get the new build of its QEMU release anyway, run this "
+        "twice: kemarictl handover %s && kemarictl protect %s",
+        vm->pair->network.reason, vm->name, vm->name);
+}
+
 static kmr_err check_pair(const struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
@@ -138,6 +151,7 @@ static kmr_err check_pair(const struct kmr_ctl_operation *op)
         TRY(kmr_ctl_protection_check_memory(vm, vm->standby));
     }
     if (!runs_target(op, KMR_CTL_PRIMARY)) {
+        TRY(check_primary(vm));
         TRY(kmr_ctl_protection_check_memory(vm, vm->primary));
     }
     return check_release(vm, op->state);
@@ -281,8 +295,18 @@ static kmr_err replace_standby(struct kmr_ctl_operation *op)
                        : "its new standby has the old emulator; try again");
 }
 
+static kmr_err declare_move(struct kmr_ctl_operation *op)
+{
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan move = {};
+
+    plan_move(op, &move);
+    return kmr_ctl_operation_amend(op, &move);
+}
+
 static kmr_err replace_primary(struct kmr_ctl_operation *op)
 {
+    /* A takeover may have brought the guest back to the old emulator. */
+    TRY(declare_move(op));
     TRY(replace(op, KMR_CTL_PRIMARY));
     if (!runs_target(op, KMR_CTL_PRIMARY) ||
         !runs_target(op, KMR_CTL_STANDBY)) {
@@ -296,13 +320,10 @@ static kmr_err replace_primary(struct kmr_ctl_operation *op)
 
 static kmr_err replace_all(struct kmr_ctl_operation *op)
 {
-    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan move = {};
-
     TRY(kmr_ctl_protection_wait_replaced(&op->vm, 0));
     /* The pair is checked again, because its standby may be a new one. */
     TRY(check_pair(op));
-    plan_move(op, &move);
-    TRY(kmr_ctl_operation_amend(op, &move));
+    TRY(declare_move(op));
     if (*op->vm.pair->spare.node && !runs_target(op, KMR_CTL_SPARE)) {
         TRY(replace(op, KMR_CTL_SPARE));
     }

@@ -83,6 +83,7 @@ static kmr_err pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
 
     TRY(kmr_ctl_move_request(vm->name, request));
     while (kmr_ctl_wait_next(&wait)) {
+        KMR_CTL_SCRATCH_SCOPE;
         uint64_t now_ms = kmr_now_ms();
         g_autofree char *progress = NULL;
         const struct kmr_info_spare_plan *plan;

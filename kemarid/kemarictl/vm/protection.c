@@ -181,6 +181,8 @@ kmr_err kmr_ctl_protection_wait(struct kmr_ctl_vm *vm)
     uint64_t recheck_ms = 0;
 
     while (kmr_ctl_wait_next(&wait)) {
+        KMR_CTL_SCRATCH_SCOPE;
+
         TRY(kmr_ctl_vm_refresh(vm));
         if (is_settled(vm)) {
             break;
@@ -208,6 +210,7 @@ kmr_err kmr_ctl_protection_wait_replaced(struct kmr_ctl_vm *vm,
     uint32_t idle_ms = 0;
 
     while (idle_ms < NO_STANDBY_MS && kmr_ctl_wait_next(&wait)) {
+        KMR_CTL_SCRATCH_SCOPE;
         bool answers = QUIETLY(kmr_ctl_vm_refresh(vm)) == 0;
 
         if (answers && is_settled(vm) && vm->generation > generation &&

@@ -267,6 +267,6 @@ def test_drain_reports_a_guest_that_stops_meanwhile(sides):
     node = sides[0]
     pair.on(node, "kemarictl", "protect", "vm0")
     done = intercept(node, f"drain {node} --accept-unprotected",
-                     "crm_attribute", "update=on", "kemarictl stop vm0")
+                     "cibadmin", "patch*-standby", "kemarictl stop vm0")
     pair.shell(node, f"kemarictl drain {node} --cancel; kemarictl start vm0")
     assert done.returncode == 1 and "vm0 has stopped" in done.stderr, done
