@@ -234,11 +234,14 @@ static void on_request(struct kmr_daemon *daemon,
     g_autofree char *request =
         g_strndup(msg->blob_len ? msg->blob : "", msg->blob_len);
     json_auto_t *message = json_loads(request, 0, NULL);
+    const char *node = daemon->config.node_name;
     /* Release 0.3 ignores "to". kemarictl then replies without the task. */
     bool awaits_all =
         sender->latest <= PROTOCOL_0_3 && !json_object_get(message, "wait_for");
+    /* It names only one of the two ends of the task "link". */
+    bool is_peer = has_text(json_object_get(message, "request"), "peer", node);
 
-    if (awaits_all || is_addressed(message, daemon->config.node_name)) {
+    if (awaits_all || is_peer || is_addressed(message, node)) {
         execute(daemon, msg->id, request, message);
     }
 }

@@ -17,11 +17,13 @@ MBIT = 100
 
 
 def task(node, key=KEY, encrypted=True):
+    """As in release 0.3, the message names only the end that measures."""
     request = {"node": "node1", "peer": "node2", "addresses": "127.0.0.1",
                "port": 7000, "key": key}
     return json.loads(kemarictl(
         "node-task", node,
-        input=json.dumps({"task": "link", "request": request}),
+        input=json.dumps({"task": "link", "request": request,
+                          "wait_for": "node1"}),
         env=os.environ | ({"KEMARI_TASK_ENCRYPTED": "1"} if encrypted else {})))
 
 

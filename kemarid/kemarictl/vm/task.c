@@ -58,8 +58,11 @@ static bool is_addressed(const json_t *message)
     const json_t *to = json_object_get(message, "to");
     json_auto_t *name = json_string(this_node);
 
+    /* That release names only one of the two ends of the task "link". */
     if (json_object_get(message, "wait_for")) {
-        return kmr_ctl_json_is(message, "wait_for", this_node);
+        return kmr_ctl_json_is(message, "wait_for", this_node) ||
+               kmr_ctl_json_is(json_object_get(message, "request"), "peer",
+                               this_node);
     }
     return !json_is_array(to) || kmr_ctl_json_contains(to, name);
 }
