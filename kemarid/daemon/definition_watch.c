@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include <glib.h>
+#include <qb/qblog.h>
 
 #include "common/child.h"
 #include "common/clock.h"
@@ -26,6 +27,37 @@ struct kmr_definition_watch {
     json_t *differences; /* the child's last list, or NULL */
 };
 
+/* Returns the entry of `list` for the QEMU `instance`, or NULL. */
+static json_t *find_entry(const json_t *list, const char *instance)
+{
+    json_t *entry;
+    size_t i;
+
+    json_array_foreach(list, i, entry) {
+        if (strcmp(kmr_json_string(entry, "instance"), instance) == 0) {
+            return entry;
+        }
+    }
+    return NULL;
+}
+
+static void log_new(const json_t *known, const json_t *list)
+{
+    const json_t *entry;
+    size_t i;
+
+    json_array_foreach(list, i, entry) {
+        const char *vm = kmr_json_string(entry, "name");
+
+        if (!find_entry(known, kmr_json_string(entry, "instance"))) {
+            qb_log(LOG_WARNING,
+                   "pair %s: its definition no longer describes its QEMU; "
+                   "see: kemarictl status %s",
+                   vm, vm);
+        }
+    }
+}
+
 static void on_compared(const struct kmr_child_result *result, void *user)
 {
     struct kmr_definition_watch *watch = user;
@@ -35,6 +67,7 @@ static void on_compared(const struct kmr_child_result *result, void *user)
     watch->child = NULL;
     /* Without the CIB, the last result is the best that there is. */
     if (json_is_array(list)) {
+        log_new(watch->differences, list);
         json_decref(watch->differences);
         watch->differences = json_incref(list);
     }
@@ -92,19 +125,11 @@ static void on_tick(void *data)
 json_t *kmr_definition_watch_get(const struct kmr_vm *vm)
 {
     const struct kmr_definition_watch *watch = vm->daemon->definitions;
-    json_t *entry;
-    size_t i;
 
     if (!watch || !is_compared(vm)) {
         return NULL;
     }
-    json_array_foreach(watch->differences, i, entry) {
-        if (strcmp(kmr_json_string(entry, "instance"), vm->pair.instance) ==
-            0) {
-            return entry;
-        }
-    }
-    return NULL;
+    return find_entry(watch->differences, vm->pair.instance);
 }
 
 bool kmr_definition_watch_misleads_standby(const struct kmr_vm *vm,
