@@ -10,6 +10,7 @@
 #include "common/safepath.h"
 #include "kemarictl/disk/replica_history.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/free_space.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/util/wait.h"
 
@@ -46,25 +47,41 @@ static bool copy_data(int from, int to)
     return errno == ENXIO;
 }
 
+/*
+ * A copy that cannot fit would only stop the other guests on that file system.
+ * One that just fits is made, since it is the only one.
+ */
+static kmr_err check_room(const char *directory, const struct stat *file)
+{
+    uint64_t bytes = (uint64_t)file->st_blocks * S_BLKSIZE;
+    struct kmr_ctl_free_space space = {};
+
+    TRY(kmr_ctl_free_space_get(directory, &space));
+    if (space.total_bytes != 0 && bytes > space.bytes_of_root) {
+        return kmr_ctl_error_file("write to", directory, -ENOSPC);
+    }
+    return 0;
+}
+
 /* The copy has no name until it is complete, and replaces no file. */
-static kmr_err copy_to(int from, const char *path, const char **ret_path)
+static kmr_err copy_to(int from, const struct stat *file, const char *path,
+                       const char **ret_path)
 {
     g_autofree char *parent = g_path_get_dirname(path);
     g_autofree char *name = g_path_get_basename(path);
     KMR_CTL_FD_AUTO int directory = -1, to = -1;
     const char *suffix = "";
-    struct stat file;
 
     g_mkdir_with_parents(parent, 0755);
     directory = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
     if (directory < 0) {
         return kmr_ctl_error_file("open", parent, directory);
     }
+    TRY(check_room(parent, file));
     to = openat(directory, ".", O_WRONLY | O_TMPFILE | O_CLOEXEC, 0600);
-    if (to < 0 || fstat(from, &file) != 0 || !copy_data(from, to) ||
-        ftruncate(to, file.st_size) != 0 ||
-        fchown(to, file.st_uid, file.st_gid) != 0 ||
-        fchmod(to, file.st_mode & ACCESSPERMS) != 0 || fsync(to) != 0) {
+    if (to < 0 || !copy_data(from, to) || ftruncate(to, file->st_size) != 0 ||
+        fchown(to, file->st_uid, file->st_gid) != 0 ||
+        fchmod(to, file->st_mode & ACCESSPERMS) != 0 || fsync(to) != 0) {
         return kmr_ctl_error_file("write", path, -errno);
     }
     if (faccessat(directory, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0) {
@@ -103,7 +120,11 @@ kmr_err kmr_ctl_image_rescue(const char *vm, const char *name, const char *from,
                             name);
     }
     wait_for_late_writes(fd);
-    TRY(copy_to(fd, image->path, ret_path));
+    /* Those writes may have made the file longer. */
+    if (fstat(fd, &file) != 0) {
+        return kmr_ctl_error_file("access", from, -errno);
+    }
+    TRY(copy_to(fd, &file, image->path, ret_path));
     kmr_ctl_replica_images_stamp_at(image, *ret_path,
                                     kmr_imagewatch_stat(*ret_path), true);
     return kmr_ctl_replica_history_save(&history);
