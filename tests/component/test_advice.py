@@ -62,7 +62,8 @@ def pair(name="vm0", **changes):
 @pytest.fixture
 def cluster(workdir, monkeypatch):
     """Stores what node2 sees. node3 only votes. An `off` node is fenced."""
-    def store(*pairs, off=(), silent=(), constraints="", meta="", defaults=""):
+    def store(*pairs, off=(), silent=(), constraints="", meta="", defaults="",
+              lacks=()):
         online = [node for node in NODES if node not in off]
         path.write_text(CIB.format(
             clones="".join(CLONE.format(each["name"], meta) for each in pairs),
@@ -76,7 +77,9 @@ def cluster(workdir, monkeypatch):
             "nodes": online,
             "members": [{"name": node, "corosync": node in online,
                          "responsive": node in online and node not in silent,
-                         "vote_only": node == "node3"} for node in NODES],
+                         "vote_only": node == "node3",
+                         **({"survey": {"lacks": lacks}} if lacks else {})}
+                        for node in NODES],
             "pairs": [{"missing_voters": off, **each} for each in pairs]}))
 
     path = workdir / "cib.xml"
@@ -224,6 +227,27 @@ def test_start_is_not_advised_if_the_guard_refuses(cluster):
     cluster(stopped, meta=disabled, off=["node1"])
     found = conditions()["vm-disabled"]
     assert "node1: it is offline" in found["action"] and not found["command"]
+
+
+def test_boot_is_not_advised_if_the_hosts_lack_a_file(cluster):
+    disabled = "<nvpair id='r' name='target-role' value='Stopped'/>"
+    lack = {"resource": "vm0", "kind": "file", "name": "/gone.iso"}
+    cluster(pair(**DOWN), meta=disabled, lacks=[lack])
+    found = conditions()["vm-disabled"]
+    assert "it lacks /gone.iso" in found["action"] and not found["command"]
+    cluster(pair(**DOWN), meta=disabled, lacks=[lack | {"resource": "vm1"}])
+    assert conditions()["vm-disabled"]["command"] == "kemarictl start vm0"
+
+
+@cases("changes, words", fit=({}, "run: kemarictl upgrade vm0"),
+       alone=(ALONE, "once it is protected"),
+       differs=({"verify": {"mismatch": "they differ"}}, "replicas are equal"),
+       sick=({"standby_storage_fault": "its disk hangs"}, "cannot move now"))
+def test_upgrade_is_advised_only_if_the_guest_can_move(cluster, changes, words):
+    cluster(pair(primary={"node": "node1", "outdated": True}, **changes))
+    found = conditions()["emulator-outdated"]
+    assert words in found["action"]
+    assert bool(found["command"]) == (not changes)
 
 
 # ---- What a node cannot know

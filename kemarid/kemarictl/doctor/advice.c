@@ -138,6 +138,31 @@ static const char *doubt_rebalance(const struct kmr_ctl_facts *facts,
     return "no guest can move before it has a standby";
 }
 
+/* ---- The emulator ---- */
+
+static const char *doubt_upgrade(const struct kmr_ctl_facts *,
+                                 struct kmr_ctl_proposal *proposal,
+                                 struct kmr_ctl_plan *plan)
+{
+    const struct kmr_ctl_vm_facts *vm = proposal->vm;
+    const struct kmr_info_pair *pair = vm->pair;
+
+    if (vm->primitive && !kmr_xml_is(vm->primitive->parent, "clone")) {
+        return "it is not promotable, so only a migration or a boot replaces "
+               "its QEMU";
+    }
+    if (vm->operation || !kmr_ctl_pair_status_is_fresh(pair, "protected")) {
+        return "it can be upgraded once it is protected, and not being changed";
+    }
+    if (*pair->verify.mismatch) {
+        return "it can be upgraded once its replicas are equal";
+    }
+    if (pair->primary.outdated) {
+        KMR_CTL_PLAN(plan, KMR_CTL_MOVE, .vm = vm->name);
+    }
+    return NULL;
+}
+
 /* ---- The commands ---- */
 
 static const struct {
@@ -156,6 +181,8 @@ static const struct {
                                    .effect = KMR_CTL_KILL },
     [KMR_CTL_ADVICE_REBALANCE] = { .command = "kemarictl rebalance",
                                    .doubt = doubt_rebalance },
+    [KMR_CTL_ADVICE_UPGRADE] = { .command = "kemarictl upgrade {vm}",
+                                 .doubt = doubt_upgrade },
     [KMR_CTL_ADVICE_DELETE_CONSTRAINT] = { .command =
                                                "pcs constraint delete {name}",
                                            .doubt = doubt_deletion },
@@ -218,6 +245,22 @@ static const char *causes_of(const char *refusal)
     return kmr_ctl_facts_join(causes, "; ");
 }
 
+/* The status asks no node for its files, but has their surveys. */
+static void add_lacks(const struct kmr_ctl_facts *facts,
+                      const struct kmr_ctl_boot *boot)
+{
+    KMR_INFO_EACH(host, boot->hosts) {
+        auto node = kmr_ctl_facts_node(facts, host->node);
+
+        KMR_INFO_EACH(lack, node->survey.lacks) {
+            if (!host->obstacle && !g_str_equal(lack->kind, "multipath") &&
+                g_str_equal(lack->resource, boot->effect->vm)) {
+                host->obstacle = kmr_ctl_text("it lacks %s", lack->name);
+            }
+        }
+    }
+}
+
 static const char *ask_guard(struct kmr_ctl_facts *facts,
                              const struct kmr_ctl_proposal *proposal,
                              const struct kmr_ctl_plan *plan)
@@ -240,6 +283,9 @@ static const char *ask_guard(struct kmr_ctl_facts *facts,
         return "see the scores with: crm_simulate -Ls";
     }
     evidence.unscheduled = NULL;
+    KMR_INFO_EACH(boot, evidence.boots) {
+        add_lacks(facts, boot);
+    }
     KMR_INFO_EACH(remark, kmr_ctl_judge(&evidence).remarks) {
         /* A loss may be the purpose of a command, but no side effect. */
         bool loses =
@@ -285,7 +331,6 @@ const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
     return plan.effects && facts->config ? ask_guard(facts, proposal, &plan)
                                          : NULL;
 }
-
 
 /* Each other choice of kemarid already says what it would overwrite. */
 void kmr_ctl_advice_judge_choices(struct kmr_ctl_facts *facts,

@@ -137,7 +137,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_remarks[] = {
         .check_vm = check_emulator,
         .impact = "The guest lacks the fixes of the installed QEMU.",
         .cause = "old emulator",
-        .command = "kemarictl upgrade {vm}",
+        .advice = KMR_CTL_ADVICE_UPGRADE,
     },
     /* kemarid has a remark on a VM that runs as intended. */
     {
