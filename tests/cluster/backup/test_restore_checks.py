@@ -268,7 +268,7 @@ def test_restore_is_refused_during_a_drain(guest):
     """The restored replica would be the only one, on a node in standby mode."""
     guest.deploy()
     Backup("node1", guest.name)
-    intercept("node1", "drain node1", "crm_simulate", "--run",
+    intercept("node1", "drain node1", "crm_mon", "xml",
               f"kemarictl restore {guest.name} {SHARED} "
               "--accept-data-loss >/run/restore.out 2>&1; kill -9 $KEMARICTL")
     assert "is being drained" in pair.on("node1", "cat", "/run/restore.out")
