@@ -44,6 +44,13 @@ int kmr_qemu_monitor_send(struct kmr_vm *of G_GNUC_UNUSED,
     return -ENOTCONN;
 }
 
+struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon G_GNUC_UNUSED,
+                             const char *name G_GNUC_UNUSED,
+                             bool create G_GNUC_UNUSED)
+{
+    return NULL;
+}
+
 static int setup(void **state)
 {
     (void)state;
