@@ -109,6 +109,21 @@ def test_planned_move_needs_a_fit_standby(cluster):
     assert "evacuate" in LOG.read_text()
 
 
+def test_drain_trusts_no_stale_report(cluster):
+    cluster.reset()
+    cluster.kemarid.pairs["vm0"] = {"stale": True}
+    assert "vm0 may still need this node" in kemarictl(
+        "drain", "node3", "--dry-run", status=1)
+
+
+def test_upgrade_says_how_to_move_a_guest_behind_nat(cluster):
+    cluster.reset()
+    cluster.kemarid.pairs["vm0"] = {
+        "network": {"state": "host-only", "reason": "its network is NAT"}}
+    assert "twice: kemarictl handover vm0" in kemarictl(
+        "upgrade", "vm0", status=1)
+
+
 def test_rebalance_hands_a_guest_over(cluster):
     def propose(bound):
         move = {"vm": "vm0", "role": "primary", "from": "node1", "to": "node2"}

@@ -104,6 +104,9 @@ static const char *list_remaining(struct kmr_ctl_cluster *cluster,
                                                 KMR_CTL_CLUSTER_STATUS))) {
         return kmr_ctl_text("the cluster (%s)", error);
     }
+    if (!cluster->status->quorate) {
+        return "the cluster (this node has no quorum)";
+    }
     KMR_INFO_EACH(pair, cluster->status->pairs) {
         if (kmr_ctl_drain_uses(pair, node) ||
             g_str_equal(pair->spare.node, node) ||

@@ -166,7 +166,7 @@ kmr_err kmr_ctl_drain_move_vms(struct kmr_ctl_operation *op)
                 kmr_ctl_wait_restart(&wait);
             }
             TRY(follow(op, pair, moves, &wait));
-            is_certain &= !pair->stale && !kmr_ctl_drain_is_unsettled(pair);
+            is_certain &= !kmr_ctl_drain_is_unsettled(pair);
         }
         show_copy(cluster->status, moves);
         keep_moving(op);

@@ -18,8 +18,7 @@ bool kmr_ctl_drain_uses(const struct kmr_info_pair *pair, const char *node)
 
 bool kmr_ctl_drain_is_unsettled(const struct kmr_info_pair *pair)
 {
-    return kmr_ctl_pair_status_is(pair, "unknown") ||
-           kmr_ctl_pair_status_is(pair, "holding") ||
+    return pair->stale || kmr_ctl_pair_status_is(pair, "holding") ||
            kmr_ctl_pair_status_is(pair, "migrating");
 }
 
