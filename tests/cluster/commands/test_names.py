@@ -100,7 +100,7 @@ def test_name_is_never_interpreted(lab):
     assert f"kemarictl release {vm.name}" in refusal, refusal
 
     pair.on(primary, "mkdir", "-p", "/var/backups/vms")
-    vm.run(primary, "backup", "/var/backups/vms", "--local")
+    vm.run(primary, "backup --local", "/var/backups/vms")
     # A new kemarid has to find the QEMU by the VM's ID.
     faults.systemctl(primary, "restart", "kemarid")
     vm.write()
@@ -150,7 +150,7 @@ def test_long_name_is_defined(lab):
     vm.run("node1", "start")
     vm.write()
     pair.on("node1", "mkdir", "-p", "/var/backups/long")
-    vm.run("node1", "backup", "/var/backups/long", "--local")
+    vm.run("node1", "backup --local", "/var/backups/long")
     vm.run("node1", "handover")
     vm.write()
     vm.release()
