@@ -87,7 +87,8 @@ static kmr_err check_drain(struct kmr_ctl_operation *op)
     if (!kmr_ctl_plan_find(&op->plan, KMR_CTL_RISK, NULL)) {
         kmr_ctl_plan_note(&op->plan, "%s can be drained", drain->node);
     }
-    op->question = "Drain";
+    /* A dry run fails without the consent, as a script's real run would. */
+    op->question = op->dry_run ? NULL : "Drain";
     op->idle = kmr_ctl_drain_obey_cancel;
     return 0;
 }

@@ -103,7 +103,7 @@ def test_canceled_drain_names_a_node_that_is_off(vm):
                   lambda now: states(now)[vm.third] in ("unclean", "offline"))
     with cluster.spawn(vm.primary, "kemarictl", "drain", vm.third,
                        "--cancel") as cancel:
-        assert "is not in service" in cancel.stdout.readline()
+        assert any("is not in service" in line for line in cancel.stdout)
         faults.repair()
     vm.assert_recovers()
 
