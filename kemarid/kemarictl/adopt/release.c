@@ -25,6 +25,7 @@
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/nvram.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/placeholder.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
 
@@ -214,6 +215,9 @@ static kmr_err try_release(xmlNode *config, const void *vm)
 static void plan_return(struct kmr_ctl_plan *plan, const struct kmr_ctl_vm *vm,
                         const char *former)
 {
+    /* An interrupted release may have started it already. */
+    KMR_CTL_PLAN(plan, KMR_CTL_CONFIGURE,
+                 .replaces = kmr_ctl_text(KMR_CTL_PLACEHOLDER_ID, vm->name));
     KMR_CTL_PLAN(
         plan, KMR_CTL_CONFIGURE, .vm = vm->name, .live = true,
         .edit = try_release, .data = vm, .replaces = vm->resource.id,
