@@ -24,8 +24,19 @@
     KMR_INFO_LIST_FUNCTIONS(kmr_info_##type)      \
     struct kmr_info_##type
 
-/* Each struct has its own `source`, so a table calls that member `source_`. */
-#define KMR_INFO_KEY(name) (strcmp(#name, "source_") == 0 ? "source" : #name)
+/*
+ * Each struct has its own `source`, and `errno` is a macro. So a table appends
+ * an underscore to these names.
+ */
+static inline const char *kmr_info_key(const char *name)
+{
+    if (strcmp(name, "errno_") == 0) {
+        return "errno";
+    }
+    return strcmp(name, "source_") == 0 ? "source" : name;
+}
+
+#define KMR_INFO_KEY(name) kmr_info_key(#name)
 
 /* ---- The reader ---- */
 

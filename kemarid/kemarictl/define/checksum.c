@@ -19,19 +19,23 @@
 /* These give a file the same inode number on all nodes. */
 #define CLUSTER_INODES "^(nfs4?|gfs2|ocfs2|ceph)$"
 
-/* ---- Copies ---- */
+/* ---- On each host ---- */
 
-#define HASH_REQUEST(X, OPTIONAL) \
-    X(path, TEXT)                 \
-    X(offset, INT)
-#define HASH_REPLY(X, OPTIONAL)           \
-    X(bytes, INT) /* of the whole file */ \
-    X(sha256, TEXT)
-KMR_CTL_TASK(hash, HASH_REQUEST, HASH_REPLY, .name = "hash-chunk",
-             .since = KMR_CTL_SINCE_0_4);
+#define CHECKSUM_REQUEST(X, OPTIONAL)                                         \
+    X(path, TEXT)                                                             \
+    X(offset, INT)                                                            \
+    X(identify, BOOL) /* The reply has the `identity` instead of a digest. */ \
+    X(hosts, KEYS)    /* Release 0.3 also asks the other nodes. */
+/* That release compares whole replies, so these can get no further member. */
+#define CHECKSUM_REPLY(X, OPTIONAL)              \
+    OPTIONAL(errno_, INT)                        \
+    OPTIONAL(bytes, INT) /* of the whole file */ \
+    OPTIONAL(sha256, TEXT)                       \
+    OPTIONAL(identity, TEXT) /* It is absent if the node lacks the image. */
+KMR_CTL_TASK(checksum, CHECKSUM_REQUEST, CHECKSUM_REPLY, .name = "checksum");
 
-static kmr_err hash_run(const struct hash_request *request,
-                        struct hash_reply *reply)
+static void hash_chunk(const struct checksum_request *request,
+                       struct checksum_reply *reply)
 {
     KMR_CTL_FD_AUTO int fd =
         kmr_safepath_open(request->path, O_RDONLY | O_NONBLOCK);
@@ -40,74 +44,12 @@ static kmr_err hash_run(const struct hash_request *request,
                      : kmr_ctl_digest_range(fd, request->offset, CHUNK_BYTES,
                                             &digest);
 
-    if (err) {
-        return kmr_ctl_fail(err, "%s", strerror(-err));
+    KMR_INFO_SET(reply, errno_, -err);
+    if (!err) {
+        KMR_INFO_SET(reply, bytes, lseek(fd, 0, SEEK_END));
+        KMR_INFO_SET(reply, sha256, kmr_ctl_keep(digest, g_free));
     }
-    reply->bytes = lseek(fd, 0, SEEK_END);
-    reply->sha256 = kmr_ctl_keep(digest, g_free);
-    return 0;
 }
-
-/* Gets the image's size, and removes the `hosts` that have no copy. */
-static kmr_err compare_chunk(const struct hash_request *request,
-                             const char ***hosts, long long *ret_bytes)
-{
-    struct hash_answer **answers = NULL;
-    const struct hash_answer *first = NULL;
-
-    TRY(KMR_CTL_CALL_EACH(hash, *hosts, request, &answers));
-    *hosts = NULL;
-    KMR_INFO_EACH(answer, answers) {
-        if (request->offset == 0 && answer->offline) {
-            printf("  warning: %s is offline; it needs an equal copy\n",
-                   answer->node);
-            continue;
-        }
-        if (request->offset == 0 && answer->err == -ENOENT) {
-            printf("  %s has no copy yet\n", answer->node);
-            continue;
-        }
-        if (answer->err) {
-            return kmr_ctl_fail(-EIO, "%s cannot check %s: %s", answer->node,
-                                request->path, answer->error);
-        }
-        first = first ? first : answer;
-        if (answer->reply.bytes != first->reply.bytes ||
-            strcmp(answer->reply.sha256, first->reply.sha256) != 0) {
-            return kmr_ctl_fail(
-                -EINVAL,
-                "%s differs between %s and %s; copy the right image to all "
-                "hosts",
-                request->path, first->node, answer->node);
-        }
-        *ret_bytes = first->reply.bytes;
-        KMR_CTL_APPEND(*hosts, answer->node);
-    }
-    return 0;
-}
-
-kmr_err kmr_ctl_checksum_compare_file(const char **hosts, const char *path)
-{
-    struct hash_request request = { .path = path };
-    long long bytes = 1;
-
-    printf("Comparing the hosts' copies of %s\n", path);
-    for (; request.offset < bytes; request.offset += CHUNK_BYTES) {
-        if (request.offset > 0) {
-            kmr_ctl_progress_bytes("  compared", (uint64_t)request.offset,
-                                   (uint64_t)bytes);
-        }
-        TRY(compare_chunk(&request, &hosts, &bytes));
-    }
-    return 0;
-}
-
-/* ---- Shared disks ---- */
-
-#define IDENTIFY_REQUEST(X, OPTIONAL) X(path, TEXT)
-#define IDENTIFY_REPLY(X, OPTIONAL) X(identity, TEXT)
-KMR_CTL_TASK(identify, IDENTIFY_REQUEST, IDENTIFY_REPLY,
-             .name = "identify-image", .since = KMR_CTL_SINCE_0_4);
 
 /* Returns what is equal on all nodes only if they share the image. */
 static const char *identity_of(const char *path, const struct stat *status)
@@ -124,23 +66,98 @@ static const char *identity_of(const char *path, const struct stat *status)
     if (g_regex_match_simple(CLUSTER_INODES, fs.type, 0, 0)) {
         return kmr_ctl_text("%ju", (uintmax_t)status->st_ino);
     }
-    return "unknown";
+    return "0";
 }
 
-/* The identity is empty if the node lacks the image. */
-static kmr_err identify_run(const struct identify_request *request,
-                            struct identify_reply *reply)
+/* A device's ID need not be UTF-8, so the reply has its digest. */
+static void identify(const char *path, struct checksum_reply *reply)
 {
     struct stat status;
 
-    if (stat(request->path, &status) == 0) {
-        /* A device's ID need not be UTF-8. */
-        reply->identity =
-            kmr_ctl_keep(g_strescape(identity_of(request->path, &status), NULL),
-                         g_free);
+    if (stat(path, &status) == 0) {
+        char *digest =
+            g_compute_checksum_for_string(G_CHECKSUM_SHA256,
+                                          identity_of(path, &status), -1);
+
+        KMR_INFO_SET(reply, identity, kmr_ctl_keep(digest, g_free));
+    }
+}
+
+/* This never fails, because release 0.3 would overlook that. */
+static kmr_err checksum_run(const struct checksum_request *request,
+                            struct checksum_reply *reply)
+{
+    if (!kmr_info_contains(request->hosts, kmr_ctl_task_node())) {
+        return 0;
+    }
+    if (request->identify) {
+        identify(request->path, reply);
+    } else {
+        hash_chunk(request, reply);
     }
     return 0;
 }
+
+/* ---- Copies ---- */
+
+/* Gets the image's size, and removes the hosts that have no copy. */
+static kmr_err compare_chunk(struct checksum_request *request,
+                             long long *ret_bytes)
+{
+    struct checksum_answer **answers = NULL;
+    const struct checksum_answer *first = NULL;
+
+    TRY(KMR_CTL_CALL_EACH(checksum, request->hosts, request, &answers));
+    request->hosts = NULL;
+    KMR_INFO_EACH(answer, answers) {
+        int cause = (int)answer->reply.errno_;
+
+        if (request->offset == 0 && answer->offline) {
+            printf("  warning: %s is offline; it needs an equal copy\n",
+                   answer->node);
+            continue;
+        }
+        if (request->offset == 0 && cause == ENOENT) {
+            printf("  %s has no copy yet\n", answer->node);
+            continue;
+        }
+        if (answer->err || cause) {
+            return kmr_ctl_fail(-EIO, "%s cannot check %s: %s", answer->node,
+                                request->path,
+                                cause ? strerror(cause) : answer->error);
+        }
+        first = first ? first : answer;
+        if (answer->reply.bytes != first->reply.bytes ||
+            strcmp(answer->reply.sha256, first->reply.sha256) != 0) {
+            return kmr_ctl_fail(
+                -EINVAL,
+                "%s differs between %s and %s; copy the right image to all "
+                "hosts",
+                request->path, first->node, answer->node);
+        }
+        *ret_bytes = first->reply.bytes;
+        KMR_CTL_APPEND(request->hosts, answer->node);
+    }
+    return 0;
+}
+
+kmr_err kmr_ctl_checksum_compare_file(const char **hosts, const char *path)
+{
+    struct checksum_request request = { .path = path, .hosts = hosts };
+    long long bytes = 1;
+
+    printf("Comparing the hosts' copies of %s\n", path);
+    for (; request.offset < bytes; request.offset += CHUNK_BYTES) {
+        if (request.offset > 0) {
+            kmr_ctl_progress_bytes("  compared", (uint64_t)request.offset,
+                                   (uint64_t)bytes);
+        }
+        TRY(compare_chunk(&request, &bytes));
+    }
+    return 0;
+}
+
+/* ---- Shared disks ---- */
 
 /*
  * A new standby makes this test, too. But a boot on a host that has another
@@ -148,11 +165,13 @@ static kmr_err identify_run(const struct identify_request *request,
  */
 static kmr_err check_shared(const char **hosts, const char *path)
 {
-    struct identify_request request = { .path = path };
-    struct identify_answer **answers = NULL;
-    const struct identify_answer *first = NULL;
+    struct checksum_request request = { .path = path,
+                                        .identify = true,
+                                        .hosts = hosts };
+    struct checksum_answer **answers = NULL;
+    const struct checksum_answer *first = NULL;
 
-    TRY(KMR_CTL_CALL_EACH(identify, hosts, &request, &answers));
+    TRY(KMR_CTL_CALL_EACH(checksum, hosts, &request, &answers));
     KMR_INFO_EACH(answer, answers) {
         if (answer->err && !answer->offline) {
             return kmr_ctl_fail(-EIO, "%s cannot check %s: %s", answer->node,

@@ -5,7 +5,7 @@ import pytest
 
 from kmrtest import build
 from kmrtest.lab import (base, emulators, faults, intruder, kemarid, ledger,
-                         pacemaker, pair)
+                         pacemaker, pair, plain)
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import now_us
@@ -66,6 +66,18 @@ def run_tasks():
         assert_kemarictl(node, "define /run/vm0.xml", 0)
 
 
+def look_around():
+    """Each release reads the reports, surveys and notes of the other."""
+    for node in base.nodes():
+        assert_kemarictl(node, "status", 0, "1 of 1 VMs protected")
+        assert_kemarictl(node, "overview", 0, "vm0")
+        assert_kemarictl(node, "streams", 0, "vm0")
+        report = pair.output(node, "kemarictl doctor")
+        assert "the Kemari versions differ" in report
+        assert "did not answer" not in report and "CPUs differ" not in report
+        assert_kemarictl(node, f"backup vm0 {base.SHARED}", 0, "backed up")
+
+
 def copy_files(source):
     """The releases have different requests for checksums and copies."""
     clone = ledger.LinkedClone(f"from-{source}")
@@ -100,6 +112,7 @@ def test_upgrade_from_release(release, new_stage, vm):
     first, second, third = vm.primary, vm.standby, vm.third
     upgrade(second, release, new_stage)
     run_tasks()
+    look_around()
     # The new kemarid needs the vote of an old one.
     pacemaker.ban("vm0-clone", third)
     fail_over(faults.power_off)
@@ -111,6 +124,7 @@ def test_upgrade_from_release(release, new_stage, vm):
         drain(node)
     assert tuple(pair.sides()) == (third, first)
     fail_over(faults.signal_qemu)
+    look_around()
     ledger.assemble()
     for node in first, second:
         copy_files(node)
@@ -155,6 +169,17 @@ def test_failover_into_the_new_emulator(release, new_stage, vm):
     vm.assert_recovers(on=primary)
     assert tuple(pair.sides()) == (primary, old)
     pacemaker.clear("vm0-clone")
+
+
+@pytest.mark.parametrize("release", [build.RELEASE])
+def test_estimate_measures_the_links_to_both_releases(release, new_stage, lab):
+    plain.start()
+    for node in "node2", "node1":
+        install(node, release, new_stage)
+        faults.systemctl(node, "restart", "kemarid")
+        pair.wait_for_output("node1", "kemarictl status", "3 nodes, quorate")
+        links = pair.kemarictl("node1", "estimate", "vm0", "--for=1s")["links"]
+        assert [link.get("error") for link in links] == [None, None]
 
 
 @pytest.mark.parametrize("release", ["0.2.0"])
