@@ -13,6 +13,7 @@
 #include "common/vm_id.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/redefinition.h"
+#include "kemarictl/util/new_name.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
@@ -131,6 +132,10 @@ static kmr_err plan_definition(struct kmr_ctl_operation *op)
     struct renaming *renaming = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
 
+    /* Otherwise the parser would blame an XML that the user has not written. */
+    if (!op->resuming) {
+        TRY(kmr_ctl_new_name_check(op->args->operands[1]));
+    }
     TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION));
     TRY(kmr_ctl_definition_validate(vm->definition));
     renaming->definition = (struct kmr_ctl_definition){
