@@ -317,6 +317,8 @@ kmr_err kmr_ctl_define_run(struct kmr_ctl_operation *op)
     struct kmr_ctl_vm *vm = &op->vm;
     bool pending = false;
 
+    /* Even if the definition stays, the others must not wait for the boot. */
+    TRY(kmr_ctl_effect_begin(KMR_CTL_DEFINE, vm->name));
     if (define->starts) {
         TRY(kmr_ctl_create_images(op, new));
     }

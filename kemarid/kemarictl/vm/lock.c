@@ -26,6 +26,7 @@
 
 #define TIMEOUT_MS 30000 /* Corosync stalls while a node is failing. */
 #define RETRY_MS 50
+#define TURN_MS 1000
 
 /* This process's membership in one group. */
 struct membership {
@@ -212,11 +213,38 @@ static const char *explain(cs_error_t err)
     }
 }
 
-static bool is_held_by(const struct membership *mutex, const char *holder)
+/* A holder that has just ended is worth another attempt, too. */
+static bool is_worth_waiting(const struct membership *mutex,
+                             const char *awaited)
 {
+    if (!awaited || mutex->earlier.nodeid == 0) {
+        return false;
+    }
     g_autofree char *command = find_command(mutex);
 
-    return command && g_str_has_prefix(command, holder);
+    return !command || g_str_has_prefix(command, awaited);
+}
+
+/* A process waits outside the group, or others would take it for a holder. */
+static cs_error_t join_in_turn(struct membership *mutex, const char *vm,
+                               const char *awaited)
+{
+    struct kmr_ctl_wait wait = {};
+    cs_error_t result = CS_OK;
+
+    while (kmr_ctl_wait_next(&wait)) {
+        result = join(mutex, vm, "");
+        if (result != CS_OK || !is_worth_waiting(mutex, awaited)) {
+            break;
+        }
+        leave(mutex);
+        *mutex = (struct membership){};
+        kmr_ctl_wait_progress(&wait, "%s: waiting for kemarictl %s", vm,
+                              *awaited ? awaited : "to end another command");
+        /* Processes that have collided must not do so again. */
+        wait.interval_ms = (uint32_t)g_random_int_range(TURN_MS / 2, TURN_MS);
+    }
+    return result;
 }
 
 kmr_err kmr_ctl_lock_acquire(const char *vm, const char *command,
@@ -224,22 +252,11 @@ kmr_err kmr_ctl_lock_acquire(const char *vm, const char *command,
                              struct kmr_ctl_lock **ret_lock)
 {
     struct kmr_ctl_lock *lock = g_new0(struct kmr_ctl_lock, 1);
-    struct kmr_ctl_wait wait = { .interval_ms = 1000 };
     cs_error_t result = join(&lock->label, vm, command);
     int err;
 
     if (result == CS_OK) {
-        result = join(&lock->mutex, vm, "");
-    }
-    if (result == CS_OK && awaited && lock->mutex.earlier.nodeid != 0) {
-        while (kmr_ctl_wait_next(&wait) && is_held_by(&lock->mutex, awaited)) {
-            kmr_ctl_wait_progress(&wait, "%s: waiting for kemarictl %s", vm,
-                                  *awaited ? awaited
-                                           : "to end another command");
-        }
-        leave(&lock->mutex);
-        lock->mutex = (struct membership){ 0 };
-        result = join(&lock->mutex, vm, "");
+        result = join_in_turn(&lock->mutex, vm, awaited);
     }
     if (result != CS_OK) {
         err = kmr_ctl_fail(-EIO, "cannot lock %s: %s", vm, explain(result));
