@@ -87,7 +87,10 @@ kemarictl_SOURCES = \
 	%D%/vm/vm_resource.c %D%/vm/vm_resource.h \
 	%D%/run/approval.c %D%/run/approval.h \
 	%D%/run/consent.c %D%/run/consent.h \
+	%D%/run/gate.c %D%/run/gate.h \
+	%D%/run/last_words.c %D%/run/last_words.h \
 	%D%/run/operation.c %D%/run/operation.h \
+	%D%/run/selection.c %D%/run/selection.h \
 	%D%/define/check.c %D%/define/check.h \
 	%D%/define/checksum.c %D%/define/checksum.h \
 	%D%/define/convert.c %D%/define/convert.h \

@@ -11,7 +11,7 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "kemarictl/run/operation.h"
+#include "kemarictl/run/selection.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/effect.h"
 #include "kemarictl/util/error.h"
@@ -44,10 +44,8 @@ static int run(const struct kmr_ctl_args *args)
             kmr_ctl_fail(-EPERM,
                          "permission denied: only root may run this command"));
     }
-    if (command->group == KMR_CTL_GROUP_INTERNAL) {
-        kmr_ctl_effect_exempt();
-    }
-    return command->main ? command->main(args) : kmr_ctl_operation_main(args);
+    kmr_ctl_effect_exempt(command->exempt);
+    return command->main ? command->main(args) : kmr_ctl_selection_run(args);
 }
 
 int main(int argc, char **argv)

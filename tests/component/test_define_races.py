@@ -2,6 +2,7 @@
 """Changes the mock cluster under the commands that define or remove a VM."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -9,6 +10,7 @@ from kmrtest.component import cases, kemarictl, run
 from kmrtest.mock import cluster as mock
 from kmrtest.mock.cluster import IMAGES
 from kmrtest.mock.kemarid import CIB, NODES, TOP, settle
+from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
@@ -187,6 +189,25 @@ def test_clone_gets_no_name_with_a_control_character(cluster):
     kemarictl("backup", "vm0", WORK)
     assert "control character U+000D" in kemarictl("recover", "vm0", WORK,
                                                    "--as=web\r", status=1)
+
+
+def test_recovery_unpacks_without_the_lock_of_the_definitions(cluster):
+    """`define` has that lock while it creates the replicas."""
+    def recover():
+        recovery.append(pool.submit(kemarictl, "recover", "vm0", WORK,
+                                    "--as=web"))
+        wait_for("the unpacking", lambda: list(IMAGES.glob("web-vda.qcow2?*")),
+                 60)
+        recovery.append((IMAGES / "web-vda.qcow2").exists())
+
+    cluster.reset("stopped")
+    kemarictl("backup", "vm0", WORK)
+    recovery = []
+    before_task(cluster, recover, apply=True)
+    with ThreadPoolExecutor() as pool:
+        kemarictl("define", WORK / "new.xml", "--start", "--disks=replicated")
+    result, was_early = recovery
+    assert "web is defined" in result.result() and not was_early
 
 
 def test_images_without_a_definition_are_left_to_the_user(cluster):

@@ -119,6 +119,15 @@ def test_cib_is_loaded_once(cluster, watch_cibadmin):
         assert len(calls()) == 1, command
 
 
+@pytest.mark.parametrize("command", ["start", "stop"])
+def test_second_judgment_loads_no_unchanged_cib(cluster, watch_cibadmin,
+                                                command):
+    cluster.reset("stopped" if command == "start" else "protected")
+    watch_cibadmin()
+    kemarictl(command, "vm0")
+    assert calls()[:calls().index("--patch --xml-pipe")].count("--query") == 1
+
+
 def test_record_has_the_operands(cluster, watch_cibadmin):
     """The command is killed at its first step, and leaves its record."""
     cluster.reset()

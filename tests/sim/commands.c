@@ -246,13 +246,19 @@ static kmr_err parse(struct kmr_ctl_operation *op)
     return 0;
 }
 
-static kmr_err take_step(struct kmr_ctl_vm *vm, const char *step)
+static kmr_err take_step(struct kmr_ctl_operation *op, const char *step)
 {
+    struct kmr_ctl_vm *vm = &op->vm;
+
+    if (g_str_equal(step, "plan-kill")) {
+        KMR_CTL_PLAN(&op->plan, KMR_CTL_KILL, .vm = vm->name);
+        return 0;
+    }
     if (g_str_equal(step, "enable") || g_str_equal(step, "disable")) {
         return kmr_ctl_vm_enable(vm, g_str_equal(step, "enable"));
     }
     if (g_str_equal(step, "virsh")) {
-        return kmr_ctl_program_virsh(KMR_ARGV("destroy", "--domain=1"), NULL,
+        return kmr_ctl_program_virsh(KMR_ARGV("destroy", "db"), NULL,
                                      TIMEOUT_MS, NULL);
     }
     return kmr_ctl_client_call(KMR_ARGV(step, vm->name,
@@ -263,7 +269,7 @@ static kmr_err take_step(struct kmr_ctl_vm *vm, const char *step)
 static kmr_err run(struct kmr_ctl_operation *op)
 {
     for (int i = 2; i < op->args->operand_count; i++) {
-        TRY(take_step(&op->vm, op->args->operands[i]));
+        TRY(take_step(op, op->args->operands[i]));
     }
     return 0;
 }

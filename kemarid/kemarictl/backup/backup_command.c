@@ -10,6 +10,7 @@
 #include "kemarictl/backup/backup_list.h"
 #include "kemarictl/backup/backup_reach.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/run/selection.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/command_log.h"
 #include "kemarictl/vm/forward.h"
@@ -321,7 +322,7 @@ static int backup_main(const struct kmr_ctl_args *args)
     if (!has(args, "--all") && !has(args, FORWARDED) && !changes_label(args)) {
         node = other_node(args->operands[0]);
     }
-    return node ? forward(args, node) : kmr_ctl_operation_main(args);
+    return node ? forward(args, node) : kmr_ctl_selection_run(args);
 }
 
 static const struct kmr_ctl_option options[] = {

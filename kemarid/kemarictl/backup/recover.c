@@ -234,6 +234,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
                            "%s is made from %s, with replicated disks.",
                            op->vm.name, recovery->backup);
     TRY(build_definition(op));
+    op->defines_late = true;
     recovery->provision = (struct kmr_ctl_provision){
         .xml = recovery->definition->xml,
         .hosts = kmr_ctl_nodes_hosts(op->vm.cluster.config, op->vm.name),
@@ -254,6 +255,8 @@ static kmr_err run(struct kmr_ctl_operation *op)
     KMR_INFO_EACH(image, recovery->images) {
         TRY(kmr_ctl_restore_image_unpack(image));
     }
+    /* That may have taken hours, in which another VM could claim an image. */
+    TRY(kmr_ctl_effect_prepare(KMR_CTL_DEFINE, vm->name));
     recovery->provision.apply = true;
     TRY(kmr_ctl_provision(&recovery->provision));
     kmr_ctl_interrupt_hold(true);

@@ -245,8 +245,9 @@ static void stop_if_superseded(const struct kmr_ctl_cluster *cluster,
         return;
     }
     vm.cluster.without_quorum = true;
-    kmr_ctl_effect_exempt();
+    kmr_ctl_effect_exempt(true);
     kmr_ctl_error_report(kmr_ctl_vm_stop(&vm));
+    kmr_ctl_effect_exempt(false);
     /* The snapshot is from before the stop. */
     const char *warning = name_dependents(cluster, site->vm);
 
@@ -284,14 +285,14 @@ static int sync_main(const struct kmr_ctl_args *args)
         }
     }
     if (args->operands[0]) {
-        return kmr_ctl_operation_run(args, args->operands[0]);
+        return kmr_ctl_operation_run(args, args->operands[0], NULL);
     }
     int status = kmr_ctl_error_report(
         kmr_ctl_cluster_require(&cluster, KMR_CTL_CLUSTER_CIB));
 
     KMR_INFO_EACH(site, sites) {
         if (is_selected(args, &cluster, site->vm) &&
-            kmr_ctl_operation_run(args, site->vm) != 0) {
+            kmr_ctl_operation_run(args, site->vm, NULL) != 0) {
             status = KMR_CTL_FAILED;
         }
     }

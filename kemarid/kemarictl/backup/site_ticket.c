@@ -9,6 +9,7 @@
 #include <glib.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/util/wait.h"
@@ -69,6 +70,8 @@ static kmr_err change(const char *const *argv, const char *ticket, bool granted)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = COMMIT_TIMEOUT_MS };
 
+    /* booth writes the ticket to the CIB, which boots or stops the VM. */
+    TRY(kmr_ctl_effect_prepare(KMR_CTL_WRITES_CIB, NULL));
     printf("asking booth to %s the ticket %s\n", argv[1], ticket);
     QUIETLY(run(argv, NULL));
     while (kmr_ctl_wait_next(&wait)) {

@@ -65,7 +65,7 @@ struct kmr_ctl_effect {
     bool asked;    /* The user has asked for this very move. */
     bool outdated; /* The new data has all of the old, so nothing is lost. */
     bool urgent;   /* It averts worse, as a takeover does, and is not judged. */
-    bool begun;    /* Only the runner sets this. */
+    bool begun;    /* Only the gate sets this, in its own copy. */
 };
 
 /* A zeroed plan is empty. It owns a copy of each text. */

@@ -8,6 +8,13 @@
 #include "kemarictl/guard/judge.h"
 #include "kemarictl/util/scratch.h"
 
+/* A guest that goes on under another resource does so in a new QEMU. */
+static bool ends_qemu(const struct kmr_ctl_effect *effect)
+{
+    return (effect->kind & (KMR_CTL_STOPS | KMR_CTL_RESTART)) ||
+           (effect->live && effect->replaces);
+}
+
 /* The open file is the only copy, and ends with the process. */
 static void judge_end(const struct kmr_info_pair *pair,
                       struct kmr_ctl_ruling *ruling)
@@ -91,9 +98,10 @@ static bool may_run(const struct kmr_ctl_evidence *evidence, const char *vm)
 {
     struct kmr_ctl_vm_resource resource =
         kmr_ctl_vm_resource_of(evidence->cluster, vm);
+    const struct kmr_info_pair *pair = kmr_ctl_evidence_pair(evidence, vm);
 
-    return *kmr_ctl_evidence_pair(evidence, vm)->primary.node ||
-           resource.enabled || resource.active;
+    return *pair->primary.node || *pair->unmanaged_on || resource.enabled ||
+           resource.active;
 }
 
 void kmr_ctl_rule_data(const struct kmr_ctl_evidence *evidence,
@@ -108,7 +116,7 @@ void kmr_ctl_rule_data(const struct kmr_ctl_evidence *evidence,
         }
         auto pair = kmr_ctl_evidence_pair(evidence, effect->vm);
 
-        if (effect->kind & (KMR_CTL_STOPS | KMR_CTL_RESTART)) {
+        if (ends_qemu(effect)) {
             judge_end(pair, ruling);
         }
         if (effect->kind & KMR_CTL_LOSES) {

@@ -79,11 +79,11 @@ static kmr_err check_name(const struct kmr_ctl_evidence *evidence,
 
         return kmr_ctl_new_name_check(new ? new->name : name);
     }
-    auto namesake = KMR_INFO_FIND(evidence->claims, vm, effect->vm);
+    const struct kmr_ctl_claim *namesake =
+        KMR_INFO_FIND(evidence->claims, vm, effect->vm);
+    const struct kmr_ctl_domain *known = namesake ? namesake->domain : NULL;
     /* An interrupted rename may have left the VM under both names. */
-    bool is_same =
-        new &&namesake &&
-        namesake->domain &&g_str_equal(namesake->domain->uuid, new->uuid);
+    bool is_same = new != NULL &&known &&g_str_equal(known->uuid, new->uuid);
 
     if (effect->replaces && !is_same) {
         return kmr_ctl_fail(-EEXIST, "the cluster already has a VM named %s",

@@ -19,4 +19,5 @@ KMR_CTL_COMMAND(node_task) = {
     .summary = "Run this node's part of a cluster-wide command",
     .unprivileged = true,
     .main = node_task_main,
+    .exempt = true,
 };

@@ -485,4 +485,5 @@ KMR_CTL_COMMAND(resource) = {
     .details = "The exit status is an OCF return code.",
     .unprivileged = true,
     .main = resource_main,
+    .exempt = true,
 };

@@ -52,4 +52,5 @@ KMR_CTL_COMMAND(prepare_boot) = {
     .summary = "Check that a VM may boot, or resume from its saved memory",
     .unprivileged = true,
     .main = prepare_boot_main,
+    .exempt = true,
 };

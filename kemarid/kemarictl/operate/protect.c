@@ -177,6 +177,7 @@ KMR_CTL_COMMAND(make_promotable) = {
     .group = KMR_CTL_GROUP_INTERNAL,
     .summary = "Put a primitive into a promotable clone, for the agent",
     .main = make_promotable_main,
+    .exempt = true,
 };
 
 static kmr_err parse_duration(struct kmr_ctl_operation *op)

@@ -5,14 +5,14 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
-#include <unistd.h>
 
-#include "common/clock.h"
 #include "core/text.h"
 #include "kemarictl/run/approval.h"
-#include "kemarictl/util/scratch.h"
+#include "kemarictl/run/gate.h"
+#include "kemarictl/run/last_words.h"
 #include "kemarictl/util/cleanup.h"
-#include "kemarictl/util/json.h"
+#include "kemarictl/util/interrupt.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/command_log.h"
 #include "kemarictl/vm/drained.h"
 #include "kemarictl/vm/lock.h"
@@ -20,34 +20,8 @@
 #include "kemarictl/vm/protection.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/uptime.h"
-#include "kemarictl/util/interrupt.h"
 
 #define CLUSTER_LOCK "standby-mode"
-
-/* ---- Signals ---- */
-
-static char last_words[sizeof(struct kmr_ctl_unfinished)];
-
-static void on_interrupt(int number)
-{
-    G_GNUC_UNUSED ssize_t written =
-        write(STDERR_FILENO, last_words, strlen(last_words));
-
-    signal(number, SIG_DFL);
-    raise(number);
-}
-
-/* Makes Ctrl-C say what it leaves behind, or nothing for NULL. */
-static void set_last_words(const struct kmr_ctl_unfinished *record)
-{
-    if (record) {
-        g_snprintf(
-            last_words, sizeof(last_words),
-            "\nkemarictl: the %s of %s is unfinished; to finish it, run: %s\n",
-            record->command, record->vm, record->finish);
-    }
-    signal(SIGINT, record ? on_interrupt : SIG_DFL);
-}
 
 /* ---- The lock and the view ---- */
 
@@ -79,7 +53,6 @@ kmr_err kmr_ctl_operation_lock(struct kmr_ctl_operation *op)
     struct kmr_ctl_unfinished *unfinished = &op->vm.unfinished;
 
     TRY(take_lock(op, op->vm.name));
-    op->loaded_ms = kmr_now_ms();
     TRY(kmr_ctl_vm_load(&op->vm));
     unfinished->running &= !op->lock;
     if (unfinished->running ||
@@ -98,7 +71,6 @@ static kmr_err prepare(struct kmr_ctl_operation *op)
 {
     const char *name = op->vm.name;
 
-    op->loaded_ms = kmr_now_ms();
     if (!name) {
         return op->locking == KMR_CTL_LOCK_CLUSTER ? take_lock(op, CLUSTER_LOCK)
                                                    : 0;
@@ -164,12 +136,11 @@ static kmr_err check_preconditions(const struct kmr_ctl_operation *op)
 kmr_err kmr_ctl_operation_amend(struct kmr_ctl_operation *op,
                                 const struct kmr_ctl_plan *more)
 {
-    op->loaded_ms = 0;
     TRY(kmr_ctl_approval_get(op, more));
     KMR_INFO_EACH(effect, more->effects) {
         kmr_ctl_plan_add(&op->plan, effect);
     }
-    return 0;
+    return kmr_ctl_approval_lock_definitions(op);
 }
 
 static kmr_err forget(struct kmr_ctl_operation *op)
@@ -184,7 +155,7 @@ kmr_err kmr_ctl_operation_boot(struct kmr_ctl_operation *op)
     TRY(kmr_ctl_vm_enable(&op->vm, true));
     TRY(forget(op));
     op->record.kind = 0;
-    set_last_words(NULL);
+    kmr_ctl_last_words_set(NULL);
     kmr_ctl_interrupt_hold(false);
     /* The guard has counted on the hosts on which it has failed before. */
     QUIETLY(kmr_ctl_vm_clear_failures(&op->vm));
@@ -204,7 +175,7 @@ static kmr_err undo(struct kmr_ctl_operation *op)
 
     fprintf(stderr, "%s\nUndoing the %s of %s\n", kmr_ctl_last_error(),
             command->name, op->vm.name);
-    kmr_ctl_approval_allow_undo(op);
+    kmr_ctl_gate_allow_undo();
     TRY(kmr_ctl_error_prefix(command->undo(op), "the undo has failed: "));
     op->unfinished = false;
     return kmr_ctl_fail(-ECANCELED, "the %s of %s has failed, and was undone",
@@ -234,7 +205,10 @@ static kmr_err apply(struct kmr_ctl_operation *op)
     const struct kmr_ctl_command *command = op->args->command;
     struct kmr_ctl_unfinished *record = &op->record;
 
-    kmr_ctl_approval_open_gate(op);
+    if (!op->defines_late) {
+        TRY(kmr_ctl_approval_lock_definitions(op));
+    }
+    kmr_ctl_gate_open(op);
     if (command->moves_guests) {
         TRY(kmr_ctl_operation_watch_guests(op));
     }
@@ -244,7 +218,7 @@ static kmr_err apply(struct kmr_ctl_operation *op)
         g_strlcpy(record->command, command->name, sizeof(record->command));
         TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_record,
                                    record));
-        set_last_words(record);
+        kmr_ctl_last_words_set(record);
     }
     /* A drain that begins from now on finds the record. */
     int err = check_node(op);
@@ -264,7 +238,7 @@ static kmr_err apply(struct kmr_ctl_operation *op)
     } else if (record->kind) {
         err = end_failed(op, err);
     }
-    set_last_words(NULL);
+    kmr_ctl_last_words_set(NULL);
     return err;
 }
 
@@ -316,7 +290,8 @@ static int run_phases(struct kmr_ctl_operation *op)
     return exit_status(apply(op));
 }
 
-static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
+int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm,
+                          bool *ret_halt)
 {
     KMR_CTL_SCRATCH_SCOPE;
     const struct kmr_ctl_command *command = args->command;
@@ -329,6 +304,7 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
         .vm = { .name = vm, .pair = kmr_ctl_pair_status_none() },
         .locking = command->lock,
         .record.kind = command->leaves,
+        .approval = kmr_ctl_approval_new(),
     };
     int status;
 
@@ -336,7 +312,8 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
     g_strlcpy(op.record.finish, line, sizeof(op.record.finish));
     status = CATCH(&error, run_phases(&op));
     kmr_ctl_cleanup_run();
-    kmr_ctl_approval_end(&op, status == KMR_CTL_SUCCESS);
+    kmr_ctl_gate_close(status == KMR_CTL_SUCCESS);
+    g_clear_pointer(&op.approval, kmr_ctl_approval_free);
     /* If no standby comes, another command may have to undo the change. */
     kmr_ctl_operation_unlock(&op);
     if (status == KMR_CTL_SUCCESS && op.await_protection) {
@@ -360,82 +337,8 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
     kmr_ctl_plan_clear(&op.plan);
     kmr_ctl_vm_clear(&op.vm);
     kmr_ctl_interrupt_hold(false);
-    *ret_halt = op.halt || status == KMR_CTL_USAGE;
+    if (ret_halt) {
+        *ret_halt = op.halt || status == KMR_CTL_USAGE;
+    }
     return status;
-}
-
-int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm)
-{
-    bool halt;
-
-    return run(args, vm, &halt);
-}
-
-/* Appends the VMs that the command selects now, unless `names` has them. */
-static kmr_err select_more(const struct kmr_ctl_args *args, json_t *names)
-{
-    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
-
-    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG |
-                                               KMR_CTL_CLUSTER_STATUS));
-    TRY(kmr_ctl_cluster_require(&cluster, KMR_CTL_CLUSTER_STATUS));
-    KMR_INFO_EACH(pair, cluster.status->pairs) {
-        json_auto_t *name = json_string(pair->name);
-        KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = pair->name };
-
-        /* The operation reports a damaged record. */
-        QUIETLY(kmr_ctl_vm_view(&vm, &cluster));
-        if (!kmr_ctl_json_contains(names, name) &&
-            args->command->selects(args, &vm)) {
-            json_array_append(names, name);
-        }
-    }
-    return 0;
-}
-
-/*
- * A VM can move while the earlier ones take hours. One that has left keeps its
- * turn and fails, because the command on its new node may have ended. One that
- * has arrived is added at the end.
- */
-static int run_all(const struct kmr_ctl_args *args)
-{
-    json_auto_t *names = json_array();
-    int err = select_more(args, names), worst = KMR_CTL_SUCCESS;
-    bool halt = false;
-
-    for (size_t i = 0; !err && i < json_array_size(names); i++) {
-        const char *name = json_string_value(json_array_get(names, i));
-
-        if (halt) {
-            fprintf(stderr, "%s is skipped after that failure\n", name);
-        } else {
-            int status = run(args, name, &halt);
-
-            worst = MAX(worst, status);
-        }
-        if (i + 1 == json_array_size(names)) {
-            err = select_more(args, names);
-        }
-    }
-    /* A cron job would mail this line from each idle node. */
-    if (!err && json_array_size(names) == 0 && isatty(STDOUT_FILENO)) {
-        printf("Nothing was done: %s --all applies to no VM now.\n",
-               args->command->name);
-    }
-    kmr_ctl_error_report(err);
-    return err ? exit_status(err) : worst;
-}
-
-int kmr_ctl_operation_main(const struct kmr_ctl_args *args)
-{
-    const char *operands = args->command->operands;
-
-    if (args->command->selects && kmr_ctl_command_flag(args, "--all")) {
-        return run_all(args);
-    }
-    return kmr_ctl_operation_run(args,
-                                 operands && g_str_has_prefix(operands, "VM")
-                                     ? args->operands[0]
-                                     : NULL);
 }

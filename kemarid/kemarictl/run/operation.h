@@ -24,7 +24,7 @@
  * In step 6, each function that ends or moves a guest, writes the CIB or
  * destroys data fails unless the plan has that effect (util/effect.h). Before
  * the first such step, and before each later stop, move or loss, the guard
- * judges again on a new snapshot. The command need not ask for that.
+ * judges the present cluster again. The command need not ask for that.
  *
  * From step 2 until it unlocks, a lost terminal has no effect. Any other signal
  * is like a crash, so each step of `run` must be repeatable.
@@ -55,6 +55,8 @@ struct kmr_ctl_operation {
     const char *question;
     void (*idle)(void *op); /* is called each second during that; optional */
     bool needs_node; /* The guest can run only on this node (drained.h). */
+    /* `run` begins with long work, which must not delay other definitions. */
+    bool defines_late;
     struct kmr_ctl_unfinished record; /* `finish` is this command line. */
 
     /* `run` may set these. */
@@ -65,15 +67,15 @@ struct kmr_ctl_operation {
 
     struct kmr_ctl_lock *lock;         /* private */
     struct kmr_ctl_approval *approval; /* private */
-    uint64_t loaded_ms, judged_ms;     /* private */
     json_t *guests;                    /* private */
 };
 
-/* Runs the command, with --all once for each VM. Returns the exit status. */
-int kmr_ctl_operation_main(const struct kmr_ctl_args *args);
-
-/* Runs the command for `vm`, which may be NULL. Returns the exit status. */
-int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm);
+/*
+ * Runs the command for `vm`, which may be NULL. Returns the exit status. The
+ * optional `ret_halt` says that no further VM should be put at risk.
+ */
+int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm,
+                          bool *ret_halt);
 
 /*
  * Takes further effects through step 5, and adds them to the plan. This is for

@@ -102,6 +102,7 @@ struct kmr_ctl_command {
      * A query or an internal command has only this. It returns the exit status.
      */
     int (*main)(const struct kmr_ctl_args *args);
+    bool exempt; /* It needs no plan (effect.h); tests/lint/effects says why. */
 
     /* The other members declare an operation; see run/operation.h. */
     enum kmr_ctl_locking lock;

@@ -12,9 +12,9 @@ void kmr_ctl_effect_set_gate(const struct kmr_ctl_effect_gate *gate)
     current = gate;
 }
 
-void kmr_ctl_effect_exempt(void)
+void kmr_ctl_effect_exempt(bool exempt)
 {
-    is_exempt = true;
+    is_exempt = exempt;
 }
 
 static kmr_err decide_without_gate(void)
@@ -28,25 +28,22 @@ static kmr_err decide_without_gate(void)
 
 kmr_err kmr_ctl_effect_begin(unsigned kinds, const char *subject)
 {
-    return current ? current->begin(current->data, kinds, subject)
-                   : decide_without_gate();
+    return current ? current->begin(kinds, subject) : decide_without_gate();
 }
 
 kmr_err kmr_ctl_effect_prepare(unsigned kinds, const char *subject)
 {
-    return current ? current->prepare(current->data, kinds, subject)
-                   : decide_without_gate();
+    return current ? current->prepare(kinds, subject) : decide_without_gate();
 }
 
 kmr_err kmr_ctl_effect_begin_commit(const xmlNode *old, const xmlNode *new)
 {
-    return current ? current->commit(current->data, old, new)
-                   : decide_without_gate();
+    return current ? current->commit(old, new) : decide_without_gate();
 }
 
 void kmr_ctl_effect_end_commit(void)
 {
     if (current) {
-        current->committed(current->data);
+        current->committed();
     }
 }

@@ -32,6 +32,10 @@ enum kmr_ctl_effect_kind {
 
     KMR_CTL_STOPS = KMR_CTL_STOP | KMR_CTL_KILL,
     KMR_CTL_LOSES = KMR_CTL_OVERWRITE | KMR_CTL_DELETE | KMR_CTL_GIVE_UP,
+    /* These may change the CIB in further ways, such as a timeout. */
+    KMR_CTL_WRITES_CIB = KMR_CTL_CONFIGURE | KMR_CTL_DEFINE | KMR_CTL_BOOT |
+                         KMR_CTL_STOPS | KMR_CTL_RESTART | KMR_CTL_DRAIN |
+                         KMR_CTL_OVERWRITE | KMR_CTL_DELETE,
 };
 
 /*
@@ -51,20 +55,20 @@ kmr_err kmr_ctl_effect_begin_commit(const xmlNode *old, const xmlNode *new);
 void kmr_ctl_effect_end_commit(void);
 
 struct kmr_ctl_effect_gate {
-    kmr_err (*begin)(void *data, unsigned kinds, const char *subject);
-    kmr_err (*prepare)(void *data, unsigned kinds, const char *subject);
-    kmr_err (*commit)(void *data, const xmlNode *old, const xmlNode *new);
-    void (*committed)(void *data);
-    void *data;
+    kmr_err (*begin)(unsigned kinds, const char *subject);
+    kmr_err (*prepare)(unsigned kinds, const char *subject);
+    kmr_err (*commit)(const xmlNode *old, const xmlNode *new);
+    void (*committed)(void);
 };
 
 /* Lets `gate` decide from now on. With NULL, each step is refused. */
 void kmr_ctl_effect_set_gate(const struct kmr_ctl_effect_gate *gate);
 
 /*
- * Opens the gate for an internal command. That acts for Pacemaker, for kemarid
- * or for an approved operation on another node, and must not wait for a guard.
+ * Lets each step pass while no operation runs, or ends that. This is for what
+ * acts for Pacemaker, for kemarid or for an approved operation on another node,
+ * and must not wait for a guard.
  */
-void kmr_ctl_effect_exempt(void);
+void kmr_ctl_effect_exempt(bool exempt);
 
 #endif

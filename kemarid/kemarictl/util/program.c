@@ -188,19 +188,27 @@ static char **find_domain(char **args)
     return *arg ? arg : NULL;
 }
 
+bool kmr_ctl_program_virsh_stops(const char *command)
+{
+    return g_strv_contains(KMR_ARGV("destroy", "managedsave", "reboot", "reset",
+                                    "save", "shutdown"),
+                           command);
+}
+
 kmr_err kmr_ctl_program_virsh(const char *const *args, const char *input,
                               uint32_t timeout_ms, char **ret_out)
 {
     g_auto(GStrv) words = join(args, KMR_ARGV(NULL));
     char **domain = find_domain(words);
+    const char *vm = domain && kmr_text_is_name(*domain) ? *domain : NULL;
 
-    if (g_strv_contains(KMR_ARGV("destroy", "shutdown"), args[0])) {
-        TRY(kmr_ctl_effect_begin(KMR_CTL_STOPS | KMR_CTL_RESTART, NULL));
+    if (kmr_ctl_program_virsh_stops(args[0])) {
+        TRY(kmr_ctl_effect_begin(KMR_CTL_STOPS | KMR_CTL_RESTART, vm));
     }
-    if (domain && kmr_text_is_name(*domain)) {
+    if (vm) {
         char *word = NULL;
 
-        TRY(kmr_ctl_program_virsh_domain(*domain, &word));
+        TRY(kmr_ctl_program_virsh_domain(vm, &word));
         g_free(*domain);
         *domain = word;
     }

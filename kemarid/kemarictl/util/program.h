@@ -35,6 +35,9 @@ kmr_err kmr_ctl_program_run(const char *const *argv, const char *input,
 kmr_err kmr_ctl_program_virsh(const char *const *args, const char *input,
                               uint32_t timeout_ms, char **ret_out);
 
+/* Returns true if virsh's `command` ends a guest or its QEMU. */
+bool kmr_ctl_program_virsh_stops(const char *command);
+
 /* Returns true if virsh takes `name` for some domain's number or UUID. */
 bool kmr_ctl_program_virsh_mistakes(const char *name);
 

@@ -36,6 +36,7 @@ static const unsigned parts_of[SOURCE_COUNT] = {
 struct kmr_ctl_cluster_answer {
     xmlDoc *doc;
     struct kmr_info_status *status;
+    char *revision; /* of the CIB when Pacemaker answered, or NULL */
     int err;
     char *reason;
 };
@@ -46,6 +47,7 @@ static void clear_answer(void *block)
 
     xmlFreeDoc(answer->doc);
     kmr_info_status_clear(&answer->status);
+    g_free(answer->revision);
     g_free(answer->reason);
 }
 
@@ -147,6 +149,36 @@ static kmr_err parse_xml(enum source source, const char *text, xmlDoc **ret_doc)
     return 0;
 }
 
+/* Gets the live <cib> without its children, as a scratch value. */
+static kmr_err query_root(const xmlNode **ret_root)
+{
+    g_autofree char *out = NULL;
+    xmlDoc *doc = NULL;
+
+    TRY(explain(kmr_ctl_program_run(
+        KMR_ARGV("cibadmin", "--query", "--no-children", "--xpath", "/cib"),
+        NULL, QUERY_TIMEOUT_MS, &out)));
+    TRY(parse_xml(CIB, out, &doc));
+    *ret_root =
+        xmlDocGetRootElement(kmr_ctl_keep(doc, (GDestroyNotify)xmlFreeDoc));
+    return 0;
+}
+
+/* Pacemaker raises this version at each change of the configuration. */
+static const char *version_of(const xmlNode *cib)
+{
+    return kmr_ctl_text("%s.%s", kmr_ctl_xml_str(cib, "@admin_epoch"),
+                        kmr_ctl_xml_str(cib, "@epoch"));
+}
+
+/* This also changes with the status. It is NULL if `cib` does not tell. */
+static const char *revision_of(const xmlNode *cib)
+{
+    const char *updates = kmr_ctl_xml_str(cib, "@num_updates");
+
+    return *updates ? kmr_ctl_text("%s.%s", version_of(cib), updates) : NULL;
+}
+
 static kmr_err await_xml(enum source source, struct kmr_ctl_program_job *job,
                          xmlDoc **ret_doc)
 {
@@ -175,6 +207,18 @@ static void load_status(struct kmr_ctl_cluster *cluster, uint32_t timeout_ms)
                                                              wait_ms, &reply));
     answer->status = kmr_info_status_new(reply);
     put(cluster, STATUS, answer);
+}
+
+/* crm_mon shows no version, so it gets that of the CIB beside it. */
+static void note_revision(struct kmr_ctl_cluster *cluster, unsigned parts)
+{
+    KMR_CTL_SCRATCH_SCOPE;
+    const char *revision = revision_of(cluster->cib);
+
+    cluster->answers[CIB]->revision = g_strdup(revision);
+    if (parts & KMR_CTL_CLUSTER_MON) {
+        cluster->answers[MON]->revision = g_strdup(revision);
+    }
 }
 
 kmr_err kmr_ctl_cluster_load(struct kmr_ctl_cluster *cluster, unsigned parts)
@@ -207,7 +251,50 @@ kmr_err kmr_ctl_cluster_load(struct kmr_ctl_cluster *cluster, unsigned parts)
     if (crm_mon) {
         load_xml(cluster, MON, crm_mon);
     }
+    if (cibadmin) {
+        note_revision(cluster, parts);
+    }
     return kmr_ctl_cluster_require(cluster, parts);
+}
+
+/* Returns those of `parts` that have this `revision`, or any for NULL. */
+static unsigned list_present(const struct kmr_ctl_cluster *cluster,
+                             unsigned parts, const char *revision)
+{
+    unsigned present = 0;
+
+    for (enum source i = CIB; i < SOURCE_COUNT; i++) {
+        const struct kmr_ctl_cluster_answer *answer = cluster->answers[i];
+
+        if (answer && !answer->err &&
+            (!revision || g_strcmp0(answer->revision, revision) == 0)) {
+            present |= parts & parts_of[i];
+        }
+    }
+    return present;
+}
+
+kmr_err kmr_ctl_cluster_complete(struct kmr_ctl_cluster *cluster,
+                                 unsigned parts)
+{
+    return kmr_ctl_cluster_load(cluster,
+                                parts & ~list_present(cluster, parts, NULL));
+}
+
+kmr_err kmr_ctl_cluster_update(struct kmr_ctl_cluster *cluster, unsigned parts)
+{
+    unsigned watched = parts & ~KMR_CTL_CLUSTER_STATUS;
+    const xmlNode *live = NULL;
+
+    /* If this fails, so does the load, and each part then has the reason. */
+    if (list_present(cluster, watched, NULL)) {
+        QUIETLY(query_root(&live));
+    }
+    const char *revision = revision_of(live);
+    bool is_current =
+        revision && list_present(cluster, watched, revision) == watched;
+
+    return kmr_ctl_cluster_load(cluster, is_current ? parts & ~watched : parts);
 }
 
 kmr_err kmr_ctl_cluster_await(struct kmr_ctl_cluster *cluster, const char *verb,
@@ -304,28 +391,6 @@ static kmr_err make_patch(const char *old, const char *new, char **ret_patch)
     }
     return explain(kmr_ctl_program_run(KMR_ARGV("sh", "-c", script, path), new,
                                        QUERY_TIMEOUT_MS, ret_patch));
-}
-
-/* Gets the live <cib> without its children, as a scratch value. */
-static kmr_err query_root(const xmlNode **ret_root)
-{
-    g_autofree char *out = NULL;
-    xmlDoc *doc = NULL;
-
-    TRY(explain(kmr_ctl_program_run(
-        KMR_ARGV("cibadmin", "--query", "--no-children", "--xpath", "/cib"),
-        NULL, QUERY_TIMEOUT_MS, &out)));
-    TRY(parse_xml(CIB, out, &doc));
-    *ret_root =
-        xmlDocGetRootElement(kmr_ctl_keep(doc, (GDestroyNotify)xmlFreeDoc));
-    return 0;
-}
-
-/* Pacemaker raises this version at each change of the configuration. */
-static const char *version_of(const xmlNode *cib)
-{
-    return kmr_ctl_text("%s.%s", kmr_ctl_xml_str(cib, "@admin_epoch"),
-                        kmr_ctl_xml_str(cib, "@epoch"));
 }
 
 kmr_err kmr_ctl_cluster_begin(struct kmr_ctl_cluster *cluster,

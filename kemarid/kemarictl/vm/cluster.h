@@ -50,6 +50,16 @@ struct kmr_ctl_cluster {
  */
 kmr_err kmr_ctl_cluster_load(struct kmr_ctl_cluster *cluster, unsigned parts);
 
+/* Does the same for those of `parts` that are absent. */
+kmr_err kmr_ctl_cluster_complete(struct kmr_ctl_cluster *cluster,
+                                 unsigned parts);
+
+/*
+ * Does the same for those that may have changed. kemarid is always asked, but
+ * Pacemaker at first only for the version of the CIB.
+ */
+kmr_err kmr_ctl_cluster_update(struct kmr_ctl_cluster *cluster, unsigned parts);
+
 /* Fails with the reason why one of `parts` is absent. That is never -ENOENT. */
 kmr_err kmr_ctl_cluster_require(const struct kmr_ctl_cluster *cluster,
                                 unsigned parts);

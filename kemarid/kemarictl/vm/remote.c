@@ -79,9 +79,7 @@ static bool stops_guest(const json_t *request)
 {
     const char **args = virsh_request_read(kmr_ctl_task_pool(), request).args;
 
-    return args &&
-           g_strv_contains(KMR_ARGV("destroy", "reboot", "reset", "shutdown"),
-                           args[0]);
+    return args && args[0] && kmr_ctl_program_virsh_stops(args[0]);
 }
 
 static kmr_err virsh_run(const struct virsh_request *request,

@@ -61,6 +61,8 @@ class Driver(contextlib.ExitStack):
         super().__init__()
         self.without = without
         self.observe: Callable[[str], object] = lambda name: None
+        self.programs: list[tuple[str, ...]] = []  # of the last command
+        self.broken: set[str] = set()  # These programs fail.
         self.tools: dict[tuple[str, ...], Tool] = {}
         self.process = self.enter_context(subprocess.Popen(
             [program("tests/sim/commands")], stdin=subprocess.PIPE,
@@ -71,6 +73,11 @@ class Driver(contextlib.ExitStack):
 
     def run(self, world: World, argv: list[str], text: str | None) -> Reply:
         command = tuple(argv[argv.index("--") + 1:])
+        self.programs.append(command)
+        if command[0] in self.broken:
+            return 1, "", f"{command[0]} is broken"
+        if "--no-children" in command:
+            return 0, world.cib().partition(">")[0] + "/>", ""
         if command[0] == "cibadmin" and "--query" in command:
             return 0, world.cib(), ""
         if command[0] == "sh":
@@ -92,6 +99,11 @@ class Driver(contextlib.ExitStack):
 
     def task(self, world: World, message: dict[str, Any]) -> Reply:
         def result(node: str) -> dict[str, Any]:
+            if message["task"] == "survey-storage":
+                vm = world.vms[message["request"]["vm"]]
+                files = [vm.image] * (node in vm.current)
+                return {"storage": {"vm": vm.name, "node": node, "files": files,
+                                    "existing": files}}
             missing = [f"/iso/{name}" for name, vm in world.vms.items()
                        if node in vm.without_cd]
             return {"paths": [path for path in missing
@@ -112,6 +124,7 @@ class Driver(contextlib.ExitStack):
     def command(self, world: World, *arguments: str) -> Outcome:
         assert self.process.stdout
         outcome = Outcome()
+        self.programs.clear()
         reply: object = {"argv": ["kemarictl", *arguments],
                          "without": self.without}
         while True:

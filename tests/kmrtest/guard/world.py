@@ -4,6 +4,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
+from zlib import crc32
 
 from kmrtest.scheduler.cib import NO_PARAMETERS, NODES
 
@@ -15,11 +16,14 @@ CLONE_OPTIONS = {"promotable": "true", "notify": "true", "interleave": "true",
 LAST_ACTIONS = {None: ("monitor", 7), "started": ("start", 0),
                 "promoted": ("promote", 0)}
 DOMAIN = """<domain type='kvm'><name>{name}</name><uuid>{uuid}</uuid>
-<memory unit='MiB'>256</memory><os><type>hvm</type></os><devices>
+<memory unit='MiB'>256</memory><features><acpi/></features>
+<os><type arch='x86_64' machine='pc-q35-7.2'>hvm</type></os><devices>
+<controller type='usb' model='none'/><memballoon model='none'/>
 <disk type='file' device='disk'><source file='{image}'/><target dev='vda'/>
 </disk><disk type='file' device='cdrom'><source file='/iso/{name}'/>
-<target dev='sda'/><readonly/></disk><interface type='user'>
-<mac address='{mac}'/></interface></devices></domain>"""
+<target dev='sda' bus='sata'/><readonly/></disk><interface type='user'>
+<mac address='{mac}'/><model type='virtio'/></interface>
+</devices></domain>"""
 
 
 def pairs(tag: str, owner: str, values: dict[str, Any]) -> str:
@@ -71,6 +75,7 @@ class Vm(Resource):
     foreign: set[str] = field(default_factory=set)  # Its path is another disk.
     without_cd: set[str] = field(default_factory=set)
     failed: set[str] = field(default_factory=set)  # A boot has failed there.
+    unmanaged: str = ""  # Plain libvirt runs it there.
     unfit: str = ""  # what is wrong with the standby
     deleted: bool = False  # Only the primary's QEMU has the image.
     redefined: bool = False  # The definition names an outdated image.
@@ -118,7 +123,7 @@ class Vm(Resource):
         bad = node in self.changed | self.foreign
         return {"node": node, "intact": not bad, "changed": bad,
                 "open": node in (self.primary, self.standby),
-                "text": f"the replica on {node}",
+                "text": f"the replica on {node}" + " was written" * bad,
                 "images": [{"finding": "other", "path": self.image,
                             "text": f"another device on {node}"}
                            ] * (node in self.foreign)}
@@ -130,8 +135,8 @@ class Vm(Resource):
             "name": self.name, "resource": self.name, "generation": 1,
             "state": state if self.primary else "stopped", "owner": self.owner,
             "primary": self.primary and {
-                "node": self.primary, "instance": "1", "health": "ok",
-                "run_state": "running"},
+                "node": self.primary, "instance": self.primary,
+                "health": "ok", "run_state": "running"},
             "standby": self.standby and {
                 "node": self.standby, "instance": "2",
                 "health": "disk-stalled" if unfit == "health" else "ok"},
@@ -139,6 +144,7 @@ class Vm(Resource):
             if unfit == "network" else {"state": "ok"},
             "verify": {"mismatch": "the replicas differ"
                        * (unfit == "mismatch")},
+            "unmanaged_on": self.unmanaged,
             "spare_plan": {"obstacle": "none"},
             "deleted_image": self.image * (self.deleted and bool(self.primary)),
             "redefined_disks": [{"disk": "vda", "current": "/moved",
@@ -202,13 +208,17 @@ class World:
                     {"standby": "on"} if node in self.drained else {})
             + pairs("utilization", node, {"cpu": self.cpus}) + "</node>"
             for node in NODES)
-        return ("<cib validate-with='none' crm_feature_set='3.10.0' epoch='1' "
-                "admin_epoch='0' num_updates='0' have-quorum='1' "
-                f"dc-uuid='{self.online[0]}'><configuration><crm_config>"
-                + pairs("cluster_property_set", "all", properties)
-                + f"</crm_config><nodes>{nodes}</nodes>{self.sections()}"
-                "</configuration><status>"
-                + "".join(map(self.node_state, NODES)) + "</status></cib>")
+        config = ("<configuration><crm_config>"
+                  f"{pairs('cluster_property_set', 'all', properties)}"
+                  f"</crm_config><nodes>{nodes}</nodes>{self.sections()}"
+                  "</configuration>")
+        status = "".join(map(self.node_state, NODES))
+        # Pacemaker counts the changes, but only a difference matters.
+        return ("<cib validate-with='none' crm_feature_set='3.10.0' "
+                f"admin_epoch='0' epoch='{crc32(config.encode()) // 2}' "
+                f"num_updates='{crc32(status.encode()) // 2}' have-quorum='1' "
+                f"dc-uuid='{self.online[0]}'>{config}<status>{status}</status>"
+                "</cib>")
 
     def status(self) -> dict[str, Any]:
         return {"node": self.online[0], "quorate": True, "corosync": True,

@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Lets a step pass only while the guard approves of it. See gate.h. */
+#include "kemarictl/run/gate.h"
+
+#include <errno.h>
+
+#include "hypervisor/xmltree.h"
+#include "kemarictl/guard/cib_change.h"
+#include "kemarictl/run/approval.h"
+#include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/cib.h"
+
+#define BAN_ID "kemari-delete-%s"
+
+/* These are judged again before they begin, even in the middle of a plan. */
+#define HARMS                                                         \
+    (KMR_CTL_STOPS | KMR_CTL_RESTART | KMR_CTL_MOVE | KMR_CTL_DRAIN | \
+     KMR_CTL_LOSES)
+
+/* A process runs one operation at a time. */
+static struct gate {
+    struct kmr_ctl_operation *op;
+    const struct kmr_ctl_plan *plan; /* the approved one */
+    const char *banned; /* the VM that has the constraint BAN_ID, or NULL */
+    bool has_begun, is_undoing;
+} gate;
+
+/* ---- The ban ---- */
+
+/* Adds or lifts a constraint that keeps `vm` from booting anywhere. */
+static kmr_err set_ban(xmlNode *config, const char *vm, bool on)
+{
+    const xmlNode *resource =
+        kmr_xml_find(kmr_ctl_vm_resource_primitive(config, vm),
+                     "ancestor-or-self::*[parent::resources]");
+    xmlNode *constraints = kmr_xml_child(config, "constraints");
+
+    kmr_xml_drop(kmr_xml_findf(constraints, "*[@id='" BAN_ID "']", vm));
+    if (on && resource) {
+        kmr_ctl_cib_put(constraints,
+                        "<rsc_location id='" BAN_ID "' rsc='%s'>"
+                        "<rule id='" BAN_ID "-rule' score='-INFINITY'>"
+                        "<expression id='" BAN_ID "-expression' "
+                        "attribute='#uname' operation='defined'/>"
+                        "</rule></rsc_location>",
+                        vm, kmr_ctl_xml_str(resource, "@id"), vm, vm);
+    }
+    return 0;
+}
+
+static kmr_err ban(const char *vm, bool on)
+{
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
+
+    gate.banned = on ? g_intern_string(vm) : NULL;
+    return KMR_CTL_CLUSTER_CHANGE(&cluster, set_ban, vm, on);
+}
+
+/*
+ * The lock does not bind pcs. But once the ban is in the CIB, a VM that is
+ * found stopped stays so.
+ */
+static kmr_err review_under_ban(const struct kmr_ctl_plan *step, const char *vm)
+{
+    TRY(ban(vm, true));
+    int err = kmr_ctl_approval_review(gate.op, step);
+
+    if (err) {
+        QUIETLY(ban(vm, false));
+    }
+    return err;
+}
+
+/* ---- The steps ---- */
+
+static bool matches(const struct kmr_ctl_effect *effect, unsigned kinds,
+                    const char *subject)
+{
+    bool names = !subject || g_strcmp0(effect->vm, subject) == 0 ||
+                 g_strcmp0(effect->path, subject) == 0 ||
+                 (!effect->vm && g_strcmp0(effect->node, subject) == 0);
+
+    /* A live change enables and disables resources under a running guest. */
+    return names && ((effect->kind & kinds) ||
+                     (effect->live && (kinds & (KMR_CTL_BOOT | KMR_CTL_STOP))));
+}
+
+/* Lists the harm that begins now, with the nodes and the boot that it needs. */
+static void list_step(const struct kmr_ctl_plan *plan, unsigned kinds,
+                      const char *subject, struct kmr_ctl_plan *step)
+{
+    KMR_INFO_EACH(effect, plan->effects) {
+        /* One MOVE may stand for several handovers. */
+        bool is_new = !effect->begun || effect->kind == KMR_CTL_MOVE;
+
+        if (is_new && (effect->kind & HARMS) && !effect->live &&
+            !effect->urgent && matches(effect, kinds, subject)) {
+            kmr_ctl_plan_add(step, effect);
+        }
+    }
+    KMR_INFO_EACH(effect, step->effects ? plan->effects : NULL) {
+        bool follows = effect->kind == KMR_CTL_BOOT && !effect->replaces &&
+                       kmr_ctl_plan_find(step, KMR_CTL_STOPS, effect->vm);
+        bool repairs = effect->kind == KMR_CTL_GIVE_UP &&
+                       kmr_ctl_plan_find(step, KMR_CTL_MOVE, effect->vm);
+
+        if (follows || repairs || effect->kind == KMR_CTL_NEED) {
+            kmr_ctl_plan_add(step, effect);
+        }
+    }
+}
+
+static kmr_err require(unsigned kinds, const char *subject)
+{
+    KMR_INFO_EACH(effect, gate.plan->effects) {
+        if (matches(effect, kinds, subject)) {
+            return 0;
+        }
+    }
+    return kmr_ctl_fail(-EPERM,
+                        "a step (%#x) on %s is not in the plan, and was not "
+                        "taken; please report this bug",
+                        kinds, subject ? subject : "the cluster");
+}
+
+static kmr_err admit(unsigned kinds, const char *subject)
+{
+    TRY(require(kinds, subject));
+    TRY(kmr_ctl_approval_lock_definitions(gate.op));
+    /* Before the first step, the whole plan can still be given up. */
+    if (!gate.has_begun) {
+        TRY(kmr_ctl_approval_review(gate.op, gate.plan));
+        gate.has_begun = true;
+    }
+    return 0;
+}
+
+static kmr_err prepare(unsigned kinds, const char *subject)
+{
+    return gate.is_undoing ? 0 : admit(kinds, subject);
+}
+
+static kmr_err review_step(unsigned kinds, const char *subject, bool is_first)
+{
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan step = {};
+
+    list_step(gate.plan, kinds, subject, &step);
+    auto deletion = kmr_ctl_plan_find(&step, KMR_CTL_DELETE, NULL);
+
+    if (deletion) {
+        return review_under_ban(&step, deletion->vm);
+    }
+    /* The whole plan counts on its stop; only the step shows that it is done. */
+    if (is_first && !kmr_ctl_plan_find(&step, KMR_CTL_OVERWRITE, NULL)) {
+        return 0;
+    }
+    return step.effects ? kmr_ctl_approval_review(gate.op, &step) : 0;
+}
+
+static kmr_err begin(unsigned kinds, const char *subject)
+{
+    bool is_first = !gate.has_begun;
+
+    if (gate.is_undoing && !(kinds & KMR_CTL_LOSES)) {
+        return 0;
+    }
+    TRY(admit(kinds, subject));
+    TRY(review_step(kinds, subject, is_first));
+    KMR_INFO_EACH(effect, gate.plan->effects) {
+        effect->begun |= matches(effect, kinds, subject);
+    }
+    return 0;
+}
+
+static kmr_err begin_commit(const xmlNode *old, const xmlNode *new)
+{
+    KMR_CTL_SCRATCH_SCOPE;
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan changes = {};
+
+    kmr_ctl_cib_change_list(old, new, &changes);
+    KMR_INFO_EACH(change, changes.effects) {
+        if (change->kind == KMR_CTL_CONFIGURE) {
+            TRY(prepare(KMR_CTL_WRITES_CIB, NULL));
+        } else if (change->kind == KMR_CTL_STOP) {
+            TRY(begin(KMR_CTL_STOPS, change->vm));
+        } else {
+            TRY(begin(change->kind, change->vm ? change->vm : change->node));
+        }
+    }
+    return 0;
+}
+
+static void end_commit(void)
+{
+    kmr_ctl_approval_unlock_definitions(gate.op);
+}
+
+void kmr_ctl_gate_open(struct kmr_ctl_operation *op)
+{
+    static const struct kmr_ctl_effect_gate keeper = {
+        .begin = begin,
+        .prepare = prepare,
+        .commit = begin_commit,
+        .committed = end_commit,
+    };
+
+    gate = (struct gate){ .op = op, .plan = kmr_ctl_approval_plan(op) };
+    kmr_ctl_effect_set_gate(&keeper);
+}
+
+void kmr_ctl_gate_allow_undo(void)
+{
+    gate.is_undoing = true;
+}
+
+void kmr_ctl_gate_close(bool success)
+{
+    /* After a failure, some of the images may be gone. */
+    if (success && gate.banned) {
+        QUIETLY(ban(gate.banned, false));
+    }
+    kmr_ctl_effect_set_gate(NULL);
+    gate = (struct gate){};
+}
