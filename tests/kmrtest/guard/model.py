@@ -120,11 +120,18 @@ class Model:
                  image=root.findall(".//source")[0].attrib["file"],
                  mac=root.findall(".//mac")[0].attrib["address"])
         for other in self.world.vms.values():
-            if other.name != new.name and (
-                    {new.uuid, new.image, new.mac}
-                    & {other.uuid, other.image, other.mac}):
+            if other.name != effect.get("replaces", new.name) and (
+                    {new.name, new.uuid, new.image, new.mac}
+                    & {other.name, other.uuid, other.image, other.mac}):
                 self.harm.errors.append(f"{new.name} is a twin of {other.name}")
         self.world.resources.setdefault(new.name, new)
+
+    def remove(self, vm: Vm) -> None:
+        """Its constraints go with its resource."""
+        self.end(vm)
+        vm.has_resource, vm.roles = False, {}
+        self.world.constraints = [each for each in self.world.constraints
+                                  if f'"{vm.name}-clone"' not in each]
 
     def destroy(self, vm: Vm, effect: Effect) -> None:
         node = effect["node"]
@@ -164,6 +171,8 @@ class Model:
                 self.need(*[effect["node"]] if "node" in effect else NODES)
             case "define":
                 self.define(effect)
+            case "configure" if vm and effect.get("replaces") == vm.name:
+                self.remove(vm)
             case "drain":
                 self.drain(effect["node"])
             case "stop" | "kill" if vm:

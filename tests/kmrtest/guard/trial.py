@@ -7,6 +7,7 @@ import random
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from xml.etree.ElementTree import Element, tostring
 
 from kmrtest.guard.driver import Driver, Effect, Outcome
@@ -16,10 +17,16 @@ from kmrtest.scheduler.cib import NODES, VMS, after, colocation, location
 
 COMMANDS_PER_WORLD = 10
 HEARTBEAT = "class='ocf' provider='heartbeat' type='{}'"
-# These run as they are. The others are plans for the command `declare`.
+# These run as they are.
 REAL = ("start", "start", "stop", "stop --force", "reboot", "reset", "handover",
-        "handover", "takeover", "drill", "drain", "discard", "force-boot")
-DECLARED = "restore", "define", "undefine", "domrename", "adopt"
+        "handover", "takeover", "drill", "drain", "discard", "force-boot",
+        "define", "domrename", "undefine", "undefine --remove-all-storage")
+# These are plans for the command `declare`. Two stand for commands that need
+# images or libvirt. The others lack the checks that a real command makes, too.
+DECLARED = "restore", "adopt", "define and boot", "delete", "need all"
+FOR_STOPPED = ("start", "force-boot", "domrename", "delete", "undefine",
+               "undefine --remove-all-storage")
+NEW_XML = Path("/run/new.xml")
 CONSENT = "CONSENT  --accept-data-loss"
 
 
@@ -143,6 +150,14 @@ def adopt(world: World) -> list[Effect]:
             {"kind": "boot", "vm": "new", "node": old.node, "live": True}]
 
 
+def careless_copy(rng: random.Random, vm: Vm) -> str:
+    """Returns the domain `new`, which may have kept something of `vm`."""
+    new = new_vm("new", 9)
+    if copied := rng.choice(["uuid", "image", "mac", None, None]):
+        setattr(new, copied, getattr(vm, copied))
+    return new.domain()
+
+
 def declared_plan(rng: random.Random, label: str, world: World,
                   vm: Vm) -> list[Effect]:
     here = {"vm": vm.name, "node": rng.choice(world.online)}
@@ -150,17 +165,14 @@ def declared_plan(rng: random.Random, label: str, world: World,
         return [{"kind": "stop", "vm": vm.name},
                 {"kind": "overwrite", "path": vm.image} | here,
                 {"kind": "boot"} | here]
-    if label == "undefine":
+    if label == "delete":
         return [{"kind": "delete", "vm": vm.name, "node": node,
                  "path": vm.image} for node in vm.current]
-    if label == "domrename":
+    if label == "need all":
         return [{"kind": "need"}]
     if label == "adopt":
         return adopt(world)
-    new = new_vm("new", 9)
-    if copied := rng.choice(["uuid", "image", "mac", None, None]):
-        setattr(new, copied, getattr(vm, copied))
-    return [{"kind": "define", "vm": "new", "xml": new.domain()},
+    return [{"kind": "define", "vm": "new", "xml": careless_copy(rng, vm)},
             {"kind": "boot", "vm": "new"}]
 
 
@@ -169,15 +181,22 @@ def random_case(rng: random.Random, world: World) -> Case:
     later = copy.deepcopy(world)
     # Most commands need a guest, and a refusal for that would show nothing.
     fitting = [name for name, vm in world.vms.items() if bool(vm.primary)
-               != (label in ("start", "undefine", "force-boot"))]
+               != (label in FOR_STOPPED)]
     name = rng.choice(fitting if fitting and rng.random() < 0.9 else VMS)
     if label == "drain":
         return Case(label, [label, rng.choice(world.online),
                             "--accept-unprotected"], later)
+    if label == "define":
+        NEW_XML.write_text(careless_copy(rng, world.vms[name]))
+        return Case(label, [label, str(NEW_XML), "--disks=replicated",
+                            "--allow-guest-changes"], later)
+    if label == "domrename":
+        return Case(label, [label, name, rng.choice(["new", "new", *VMS])],
+                    later)
     if label in REAL:
         return Case(label, [*label.split(), name], later)
     plan = declared_plan(rng, label, later, later.vms[name])
-    subject = "new" if label in ("define", "adopt") else name
+    subject = "new" if label in ("define and boot", "adopt") else name
     return Case(label, ["declare", subject, json.dumps(plan)], later)
 
 
