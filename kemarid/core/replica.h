@@ -152,7 +152,7 @@ enum kmr_relation {
 /* Returns the text from the table above, as a static string. */
 const char *kmr_relation_text(enum kmr_relation relation);
 
-/* Does the same for `replica`, but names the cause of a change if it is known. */
+/* Does the same for `replica`, but names the cause of a change, if known. */
 const char *kmr_replica_relation_text(const struct kmr_replica *replica,
                                       enum kmr_relation relation);
 

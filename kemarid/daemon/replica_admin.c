@@ -321,18 +321,21 @@ static void add_ways_back(GPtrArray *pool, const struct kmr_vm *vm,
             strcmp(image->finding, "redefined") == 0) {
             add_choice(
                 pool, info,
-                "to use it, give disk %s the source %s again: kemarictl edit %s",
+                "to use it, give disk %s the source %s again: "
+                "kemarictl edit %s",
                 image->disk, image->replica_path, vm->pair.vm);
         } else if (strcmp(image->finding, "other") == 0 &&
                    *image->replica_path) {
             add_choice(
                 pool, info,
-                "to use it, make %s on %s lead to what is now %s, as by a name that does not change",
+                "to use it, make %s on %s lead to what is now %s, as by a name "
+                "that does not change",
                 image->path, entry->node, image->replica_path);
         } else if (strcmp(image->finding, "other") == 0 && info->kept) {
             add_choice(
                 pool, info,
-                "only if that device is meant to replace it, overwrite all that it holds, on %s: kemarictl discard %s",
+                "only if that device is meant to replace it, overwrite all "
+                "that it holds, on %s: kemarictl discard %s",
                 entry->node, vm->pair.vm);
         }
     }

@@ -255,7 +255,7 @@ def test_upgrade_is_advised_only_if_the_guest_can_move(cluster, changes, words):
 @cases("changes", standby=dict(state="holding", primary=None),
        primary=dict(state="holding", primary={"node": "node2"}, standby=None),
        stopped=DOWN | waits("choice"))
-def test_node_that_is_cut_off(cluster, changes):
+def test_isolated_node(cluster, changes):
     cluster(pair(**changes), off=["node1", "node3"])
     overview = json.loads(kemarictl("overview", "--output-as=json"))
     assert overview["pairs"][0]["state"] == "unknown"
@@ -270,7 +270,7 @@ def test_node_that_is_cut_off(cluster, changes):
 
 def test_guest_that_runs_here_is_known_without_quorum(cluster):
     cluster(pair(**ALONE, primary={"node": "node2"}), off=["node1", "node3"])
-    assert "guest-cut-off" not in conditions()
+    assert "guest-unreachable" not in conditions()
 
 
 @cases("node, status, word", primary=("node1", 3, "UNKNOWN"),

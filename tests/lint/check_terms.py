@@ -16,7 +16,7 @@ RETIRED = {
     "beats?": "heartbeat",
     "cards?": "NIC",
     "colour[a-z]*": "color",
-    "cut off": "preempt, fence or truncate",
+    "cut off": "isolated, preempt, fence or truncate",
     "disks=own|own disks": "replicated disks",
     "doors?": "remote exec",
     "folders?": "directory",

@@ -103,8 +103,7 @@ static json_t *take_stamps(const json_t *list)
     struct kmr_ctl_image *now = kmr_ctl_replica_images_read((json_t *)list);
     struct stat status;
 
-    KMR_CTL_EACH_IMAGE(image, now)
-    {
+    KMR_CTL_EACH_IMAGE(image, now) {
         /* This refreshes the attributes that NFS caches. */
         stat(image->path, &status);
     }

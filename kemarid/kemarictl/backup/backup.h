@@ -27,9 +27,9 @@ kmr_err kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm,
                                    const char *path);
 
 /*
- * Adds a backup, and gets its name as a scratch value. The VM either runs on this
- * node, or cannot start. A chain of `chain_max` backups is not continued. With
- * `trust_chain`, its checksums are not verified.
+ * Adds a backup, and gets its name as a scratch value. The VM either runs on
+ * this node, or cannot start. A chain of `chain_max` backups is not continued.
+ * With `trust_chain`, its checksums are not verified.
  */
 kmr_err kmr_ctl_backup_make(const struct kmr_ctl_operation *op,
                             const char *store, unsigned chain_max,

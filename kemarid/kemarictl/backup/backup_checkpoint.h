@@ -11,10 +11,10 @@
 
 #include "kemarictl/disk/domain.h"
 
-/* Returns a new checkpoint's XML as a scratch value, or NULL if none is possible. */
+/* Returns a new checkpoint's XML as a scratch value, or NULL if impossible. */
 const char *kmr_ctl_backup_checkpoint_new(const struct kmr_ctl_domain *domain);
 
-/* Returns that of the optional backup `path` if QEMU has its bitmaps, or NULL. */
+/* Returns that of the optional backup `path`, or NULL without its bitmaps. */
 xmlDoc *kmr_ctl_backup_checkpoint_redefine(const char *vm, const char *path);
 
 /* Returns the name of the optional `checkpoint` if it has the disk, or NULL. */

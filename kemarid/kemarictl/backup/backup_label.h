@@ -5,7 +5,8 @@
 /*
  * A label is a user's name for one backup of a store (backup_store.h), and
  * protects it from pruning. It is only ever the content of a file, so it can be
- * any line of text. The functions block. The names that they yield are scratch values.
+ * any line of text. The functions block. The names that they yield are scratch
+ * values.
  */
 
 #include "kemarictl/util/command.h"

@@ -23,7 +23,7 @@ static kmr_err token_run(const struct token_request *request,
 }
 
 /* Lists the other nodes that are online, and whose release has the task. */
-static const char **list_witnesses(const struct kmr_ctl_vm *vm)
+static const char **list_other_nodes(const struct kmr_ctl_vm *vm)
 {
     const char **nodes = NULL;
 
@@ -104,7 +104,7 @@ kmr_err kmr_ctl_backup_reach_plan(struct kmr_ctl_operation *op,
     struct token_answer **answers = NULL;
     const char *blind = NULL;
 
-    TRY(show_token(list_witnesses(&op->vm), directory, &answers));
+    TRY(show_token(list_other_nodes(&op->vm), directory, &answers));
     KMR_INFO_EACH(answer, answers) {
         if (answer->reply.found) {
             *ret_is_shared = true;

@@ -4,7 +4,8 @@
 
 /*
  * The steps that replace a VM's disks with a backup, for `restore` and for a
- * site's promotion. They follow restore_plan.h, block, and print their progress.
+ * site's promotion. They follow restore_plan.h, block, and print their
+ * progress.
  */
 
 #include "kemarictl/backup/restore_plan.h"

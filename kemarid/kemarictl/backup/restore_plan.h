@@ -29,7 +29,7 @@ struct kmr_ctl_restore {
     long long generation; /* of the ownership record, when that was made */
 };
 
-/* Verifies the backup, and declares the effects from the stop until the boot. */
+/* Verifies the backup, and declares the effects from the stop to the boot. */
 kmr_err kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
                              struct kmr_ctl_restore *restore);
 
@@ -46,7 +46,10 @@ kmr_err kmr_ctl_restore_plan_check_no_state(const char *vm);
 
 /* The steps ask these three again, once the guest has stopped. */
 
-/* Returns true if an interrupted attempt has kept and may have changed the disks. */
+/*
+ * Returns true if an interrupted attempt has kept and may have changed the
+ * disks.
+ */
 bool kmr_ctl_restore_plan_is_kept(const struct kmr_ctl_vm *vm,
                                   const struct kmr_ctl_restore *restore);
 

@@ -18,8 +18,8 @@ kmr_err kmr_ctl_restore_replicas_check_writer(const struct kmr_ctl_vm *vm);
 
 /*
  * Fails if another node could keep more than `own`, the local replica.
- * Otherwise adds a line to the scratch list `losses` for each replica that may have data of its
- * own.
+ * Otherwise adds a line to the scratch list `losses` for each replica that may
+ * have data of its own.
  */
 kmr_err kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
                                        const struct kmr_ctl_replica *own,

@@ -120,7 +120,8 @@ static kmr_err check_takeover(struct kmr_ctl_operation *op, const char *from)
     if (copy->lossless && (err == -ENOENT || err == -EBADMSG)) {
         return kmr_ctl_fail(
             err,
-            "%s\nTo get the final copy again, repeat the other site's demotion.",
+            "%s\nTo get the final copy again, repeat the other site's "
+            "demotion.",
             kmr_ctl_last_error());
     }
     return err ? err
@@ -161,7 +162,8 @@ static const char *describe_loss(const struct kmr_ctl_site *site,
         return "No copy has arrived since it last ran here, so it boots from "
                "its old disks.\nALL WRITES AT THE OTHER SITE ARE LOST.";
     }
-    return "If the other site has taken over, ALL NEW WRITES HERE WILL BE LOST.";
+    return "If the other site has taken over, ALL NEW WRITES HERE WILL BE "
+           "LOST.";
 }
 
 static void plan_loss(struct kmr_ctl_operation *op)
@@ -197,7 +199,7 @@ static void plan_loss(struct kmr_ctl_operation *op)
     op->question = "Start";
 }
 
-/* The promotion, and not the site's present role, decides whether it may boot. */
+/* The promotion decides whether it may boot, not the site's present role. */
 static void plan_boot(struct kmr_ctl_operation *op)
 {
     const struct promotion *promotion = op->state;

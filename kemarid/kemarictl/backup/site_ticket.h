@@ -3,7 +3,8 @@
 #define KMR_KEMARICTL_BACKUP_SITE_TICKET_H
 
 /*
- * Moves a manual ticket with booth(8). The functions block, and may be repeated.
+ * Moves a manual ticket with booth(8). The functions block, and may be
+ * repeated.
  */
 
 #include <libxml/tree.h>
@@ -24,8 +25,8 @@ kmr_err kmr_ctl_site_ticket_grant(const char *ticket);
 kmr_err kmr_ctl_site_ticket_revoke(const char *ticket);
 
 /*
- * These edit a copy of the CIB as a grant or a revocation of `ticket` would, for
- * the guard. Other resources than the VM may depend on it, too.
+ * These edit a copy of the CIB as a grant or a revocation of `ticket` would,
+ * for the guard. Other resources than the VM may depend on it, too.
  */
 kmr_err kmr_ctl_site_ticket_assume_granted(xmlNode *config, const void *ticket);
 kmr_err kmr_ctl_site_ticket_assume_revoked(xmlNode *config, const void *ticket);

@@ -28,14 +28,14 @@ bool kmr_ctl_undo_point_matches(const char *store, const char *name,
 kmr_err kmr_ctl_undo_point_last(const struct kmr_ctl_vm *vm, const char *store,
                                 const char **ret_name);
 
-/* Sets it in `store` and in a copy of the configuration. NULL stands for none. */
+/* Sets it in `store` and in a copy of the configuration. NULL means none. */
 kmr_err kmr_ctl_undo_point_set_last(xmlNode *config, const char *vm,
                                     const char *store, const char *name);
 
 /* Leaves the VM without one, in such a copy. */
 kmr_err kmr_ctl_undo_point_forget(xmlNode *config, const char *vm);
 
-/* Returns the command that restores the point `name`, or the last one for NULL. */
+/* Returns the command that restores the point `name`; NULL means the last. */
 const char *kmr_ctl_undo_point_command(const struct kmr_ctl_args *args,
                                        const char *name);
 

@@ -363,7 +363,8 @@ static const char *host_resource_label(const xmlNode *node)
         node,
         kmr_ctl_xml_str(
             source,
-            "@dir | @dev | @evdev | @name | @path | @wwpn | address/@uuid | adapter/@name"));
+            "@dir | @dev | @evdev | @name | @path | @wwpn | address/@uuid | "
+            "adapter/@name"));
 }
 
 /* Returns true if `node` is forbidden, and then reports it. */

@@ -33,10 +33,10 @@ static void check_devices(struct kmr_check *check)
 /* Checks the elements that libvirt passes through to QEMU. */
 static void check_qemu_namespace(struct kmr_check *check)
 {
-    KMR_XML_EACH(
-        n, check->root,
-        "*[namespace-uri()='" KMR_DOMXML_QEMU_NS
-        "'][local-name()='commandline' or local-name()='override' or local-name()='capabilities']") {
+    KMR_XML_EACH(n, check->root,
+                 "*[namespace-uri()='" KMR_DOMXML_QEMU_NS
+                 "'][local-name()='commandline' or local-name()='override' or "
+                 "local-name()='capabilities']") {
         KMR_XML_EACH(arg, n, "*[@value='-incoming']") {
             kmr_check_error(check, arg, "qemu:commandline",
                             "-incoming is reserved for kemarid");

@@ -21,8 +21,7 @@ struct kmr_emulator {
     enum kmr_emulator_kind kind;
     const char *detail; /* QEMU's version, or the error */
     bool has_caps;      /* QEMU has reported its machines and its devices. */
-    bool
-        has_shadows; /* No guest can return to the engine of 0.2, without them. */
+    bool has_shadows;   /* Only the engine of 0.2 lacks them. */
     json_t *machines, *devices; /* QEMU's descriptions, by name */
 };
 

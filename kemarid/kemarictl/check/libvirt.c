@@ -209,7 +209,7 @@ static const char *validate(struct kmr_check *check, const char *emulator)
         return NULL;
     }
     if (res.truncated) {
-        /* The devices that were cut off would pass unchecked. */
+        /* The devices beyond the limit would pass unchecked. */
         return "its QEMU command line is too long";
     }
     if (output_of(res)) {

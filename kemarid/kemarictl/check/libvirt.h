@@ -8,9 +8,10 @@
 #include "kemarictl/check/context.h"
 
 /*
- * Has libvirt generate the QEMU command line for the domain and `emulator`. Reports
- * libvirt's error, or the unsupported devices on the command line that are not
- * reported yet. Must be called last. Each call here blocks for up to 20 s.
+ * Has libvirt generate the QEMU command line for the domain and `emulator`.
+ * Reports libvirt's error, or the unsupported devices on the command line that
+ * are not reported yet. Must be called last. Each call here blocks for up to
+ * 20 s.
  */
 void kmr_check_libvirt(struct kmr_check *check, const char *emulator);
 

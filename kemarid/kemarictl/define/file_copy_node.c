@@ -156,7 +156,7 @@ static kmr_err receive_in(const struct copy_request *request, int directory,
     KMR_INFO_SET(reply, draft,
                  kmr_ctl_text("%" PRIx64,
                               kmr_imagewatch_stat(KMR_CTL_FD_PATH(fd)).id));
-    /* The command for another clone of the same base may have taken the name. */
+    /* The command for another clone of this base may have taken the name. */
     if (request->has_draft && strcmp(request->draft, reply->draft) != 0) {
         return kmr_ctl_fail(-EBUSY,
                             "another command copies it, too; try again");

@@ -12,10 +12,10 @@
 #include "kemarictl/disk/domain.h"
 
 /*
- * Returns the domain (struct kmr_ctl_domain) of each VM that has a resource, for
- * g_ptr_array_unref(). This works without Pacemaker. A VM whose definition is
- * unreadable has only a name. The optional `ret_shared` is set to true if one
- * of them has shared or reserved disks, and is otherwise unchanged.
+ * Returns the domain (struct kmr_ctl_domain) of each VM that has a resource,
+ * for g_ptr_array_unref(). This works without Pacemaker. A VM whose definition
+ * is unreadable has only a name. The optional `ret_shared` is set to true if
+ * one of them has shared or reserved disks, and is otherwise unchanged.
  */
 GPtrArray *kmr_ctl_guard_list_vms(bool *ret_shared);
 
@@ -24,7 +24,8 @@ struct kmr_ctl_domain *kmr_ctl_guard_read_foreign(const char *path);
 
 /*
  * Returns the ID of the one of `vms` that has the name, the UUID or a writable
- * disk of `foreign`, or NULL. The optional `ret_what` then receives which it is.
+ * disk of `foreign`, or NULL. The optional `ret_what` then receives which it
+ * is.
  */
 const char *kmr_ctl_guard_find_owner(const GPtrArray *vms,
                                      const struct kmr_ctl_domain *foreign,

@@ -38,7 +38,8 @@ kmr_err kmr_ctl_host_memory_check_typo(const struct kmr_ctl_definition *old,
     }
     return kmr_ctl_fail(
         -EINVAL,
-        "%s would have only %g MiB of memory, and may not boot; correct the size or its unit, or add --force",
+        "%s would have only %g MiB of memory, and may not boot; correct the "
+        "size or its unit, or add --force",
         new->vm, (double)after / (1 << 20));
 }
 

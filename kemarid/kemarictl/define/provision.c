@@ -55,7 +55,8 @@ static kmr_err measure_disk(const struct kmr_ctl_disk *disk, json_t *sizes)
         kmr_xml_child(disk->element, "shareable")) {
         return kmr_ctl_fail(
             -EIO,
-            "disk %s: disks=replicated requires a local file or block device that is not shareable",
+            "disk %s: disks=replicated requires a local file or block device "
+            "that is not shareable",
             disk->target);
     }
 

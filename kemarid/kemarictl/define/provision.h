@@ -45,7 +45,10 @@ kmr_err kmr_ctl_provision(const struct kmr_ctl_provision *provision);
 void kmr_ctl_provision_say(struct kmr_ctl_plan *plan, const char *node,
                            const char *text);
 
-/* Sets `sizes` to a scratch value with those of the images on `source`, from any node. */
+/*
+ * Sets `sizes` to a scratch value with those of the images on `source`, from
+ * any node.
+ */
 kmr_err kmr_ctl_provision_ask_sizes(struct kmr_ctl_provision *provision);
 
 /* Adds a disk to `sizes`. Its data takes `room` bytes on a file system. */

@@ -210,12 +210,11 @@ static kmr_err refuse_creation(const struct image *image, const char *parent,
         base ? kmr_ctl_text(" -u -b %s -F %s", quote(base->path), base->format)
              : "";
 
-    return kmr_ctl_fail(
-        -EIO,
-        "kemarid cannot create an image in %s: %s; run on that node: "
-        "qemu-img create -f %s%s %s %lld",
-        parent, cause, disk->format, options, quote(disk->path),
-        image->size.bytes);
+    return kmr_ctl_fail(-EIO,
+                        "kemarid cannot create an image in %s: %s; run on that "
+                        "node: qemu-img create -f %s%s %s %lld",
+                        parent, cause, disk->format, options, quote(disk->path),
+                        image->size.bytes);
 }
 
 static kmr_err provide_file(const struct task *task, const struct image *image)

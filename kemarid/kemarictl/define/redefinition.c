@@ -73,7 +73,8 @@ static bool has_writable_disks_of(const struct kmr_ctl_domain *domain,
 
 /*
  * The definition must name the disks that the guest is writing to. A new
- * standby, the guard, the libvirt hook and a site's final copy all rely on that.
+ * standby, the guard, the libvirt hook and a site's final copy all rely on
+ * that.
  */
 static kmr_err check_disks(const struct kmr_ctl_vm *vm,
                            const struct kmr_ctl_domain *new)

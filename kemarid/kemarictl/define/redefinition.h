@@ -20,14 +20,14 @@ kmr_err kmr_ctl_redefinition_check(const struct kmr_ctl_vm *vm,
                                    const struct kmr_ctl_definition *new);
 
 /*
- * An older CIB can take the guest's images out of its definition. Returns a copy
- * of the defined domain with those that `new` puts back, which is no change for
- * the guest.
+ * An older CIB can take the guest's images out of its definition. Returns a
+ * copy of the defined domain with those that `new` puts back, which is no
+ * change for the guest.
  */
 struct kmr_ctl_domain *kmr_ctl_redefinition_put_back(
     const struct kmr_ctl_vm *vm, const struct kmr_ctl_domain *new);
 
-/* Notes in `plan` if the first boot may have other data than the user expects. */
+/* Notes in `plan` if the first boot may not have the data the user expects. */
 void kmr_ctl_redefinition_warn(struct kmr_ctl_plan *plan,
                                const struct kmr_ctl_vm *vm,
                                const struct kmr_ctl_definition *new);

@@ -38,8 +38,7 @@ static kmr_err refuse_undefined(const struct kmr_ctl_vm *vm)
                              vm->replicas[i].node,
                              vm->replicas[i].current ? "current" : "stale");
     }
-    KMR_CTL_EACH_IMAGE(image, history.images)
-    {
+    KMR_CTL_EACH_IMAGE(image, history.images) {
         if (image->kind == KMR_CTL_IMAGE_DISK) {
             lines = kmr_ctl_text("%s\n  disk %s was in %s", lines, image->name,
                                  image->path);

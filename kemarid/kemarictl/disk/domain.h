@@ -72,7 +72,7 @@ struct kmr_ctl_domain *kmr_ctl_domain_try(const char *xml);
  */
 struct kmr_ctl_domain *kmr_ctl_domain_try_foreign(const char *xml);
 
-/* Returns only the VM's ID, to g_free(), or NULL. This is faster than a parse. */
+/* Returns only the VM's ID, to g_free(), or NULL. A parse is slower. */
 char *kmr_ctl_domain_vm_in(const char *xml, size_t len);
 
 /* Returns a domain with its own copy of the tree. */

@@ -46,7 +46,7 @@ static kmr_err lvm(const char *const *args, char **ret_out)
     return -EIO;
 }
 
-/* Gets the first row that "lvs" or "vgs" selects as a scratch value, or NULL. */
+/* Gets the first row of "lvs" or "vgs" as a scratch value, or NULL. */
 static kmr_err report(const char *command, const char *fields,
                       const char *select, json_t **ret_row)
 {

@@ -168,8 +168,7 @@ static bool shares_image(const struct kmr_ctl_replica_history *history,
     KMR_CTL_EACH_WRITABLE(disk, domain) {
         uint64_t id = disk->path ? kmr_imagewatch_stat(disk->path).id : 0;
 
-        KMR_CTL_EACH_IMAGE(image, id != 0 ? history->images : NULL)
-        {
+        KMR_CTL_EACH_IMAGE(image, id != 0 ? history->images : NULL) {
             if (image->kind == KMR_CTL_IMAGE_DISK &&
                 (image->id == id || strcmp(image->path, disk->path) == 0)) {
                 return true;

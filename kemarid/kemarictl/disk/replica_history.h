@@ -64,8 +64,9 @@ kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
 
 /*
  * Marks the local replica of `vm` before this process overwrites an image. It
- * cannot boot until kmr_ctl_replica_history_end_restore(). With `whole`, all its data
- * is given up, so that a resync may overwrite what an interruption leaves.
+ * cannot boot until kmr_ctl_replica_history_end_restore(). With `whole`, all
+ * its data is given up, so that a resync may overwrite what an interruption
+ * leaves.
  */
 kmr_err kmr_ctl_replica_history_begin_restore(const char *vm, bool whole);
 kmr_err kmr_ctl_replica_history_end_restore(const char *vm);

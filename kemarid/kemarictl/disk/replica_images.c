@@ -113,8 +113,7 @@ bool kmr_ctl_replica_images_lack_disk(struct kmr_ctl_image *list,
 void kmr_ctl_replica_images_keep_dropped(struct kmr_ctl_image **found,
                                          struct kmr_ctl_image *recorded)
 {
-    KMR_CTL_EACH_IMAGE(image, recorded)
-    {
+    KMR_CTL_EACH_IMAGE(image, recorded) {
         if ((image->kind == KMR_CTL_IMAGE_DISK ||
              image->kind == KMR_CTL_IMAGE_DROPPED) &&
             !kmr_ctl_replica_images_find(*found, image->name)) {
@@ -179,8 +178,7 @@ json_t *kmr_ctl_replica_images_write(struct kmr_ctl_image *list)
 {
     json_t *object = json_object();
 
-    KMR_CTL_EACH_IMAGE(image, list)
-    {
+    KMR_CTL_EACH_IMAGE(image, list) {
         json_t *json =
             json_pack("{s:s, s:s, s:s*, s:s*}", "kind", kinds[image->kind],
                       "path", image->path, "format",
@@ -262,8 +260,7 @@ uint64_t kmr_ctl_replica_images_stamp(const char *path)
 
 uint64_t kmr_ctl_replica_images_hash(struct kmr_ctl_image *list, uint64_t hash)
 {
-    KMR_CTL_EACH_IMAGE(image, list)
-    {
+    KMR_CTL_EACH_IMAGE(image, list) {
         hash = kmr_fnv1a(hash, &image->stamp, sizeof(image->stamp));
     }
     return hash;
@@ -307,8 +304,7 @@ const char *kmr_ctl_replica_images_locate(const struct kmr_ctl_image *image)
 
 void kmr_ctl_replica_images_refresh(struct kmr_ctl_image *recorded)
 {
-    KMR_CTL_EACH_IMAGE(image, recorded)
-    {
+    KMR_CTL_EACH_IMAGE(image, recorded) {
         struct kmr_imagestat status = kmr_imagewatch_stat(image->path);
 
         if (is_writable(image) && is_same_file(image, status) &&
@@ -323,15 +319,13 @@ void kmr_ctl_replica_images_follow(struct kmr_ctl_image **recorded,
 {
     struct kmr_ctl_image *attached = NULL;
 
-    KMR_CTL_EACH_IMAGE(image, live)
-    {
+    KMR_CTL_EACH_IMAGE(image, live) {
         if (kmr_ctl_replica_images_lack_disk(*recorded, image)) {
             stamp(image, kmr_imagewatch_stat(image->path));
             put(&attached, *image);
         }
     }
-    KMR_CTL_EACH_IMAGE(image, *recorded)
-    {
+    KMR_CTL_EACH_IMAGE(image, *recorded) {
         if (kmr_ctl_replica_images_lack_disk(live, image)) {
             /* The stamp stays, because the XML may still name the disk. */
             image->kind = KMR_CTL_IMAGE_DROPPED;
@@ -339,8 +333,7 @@ void kmr_ctl_replica_images_follow(struct kmr_ctl_image **recorded,
             image->id = 0;
         }
     }
-    KMR_CTL_EACH_IMAGE(image, attached)
-    {
+    KMR_CTL_EACH_IMAGE(image, attached) {
         put(recorded, *image);
     }
 }
@@ -364,8 +357,7 @@ static void wait_for_late_writes(struct kmr_ctl_image *recorded)
 {
     uint64_t until_ms = kmr_now_ms() + LATE_WRITE_TIMEOUT_MS;
 
-    KMR_CTL_EACH_IMAGE(image, recorded)
-    {
+    KMR_CTL_EACH_IMAGE(image, recorded) {
         while (kmr_now_ms() < until_ms && is_locked(image)) {
             g_usleep(LATE_WRITE_POLL_US);
         }
@@ -375,8 +367,7 @@ static void wait_for_late_writes(struct kmr_ctl_image *recorded)
 void kmr_ctl_replica_images_close(struct kmr_ctl_image *recorded)
 {
     wait_for_late_writes(recorded);
-    KMR_CTL_EACH_IMAGE(image, recorded)
-    {
+    KMR_CTL_EACH_IMAGE(image, recorded) {
         struct kmr_imagestat status = kmr_imagewatch_stat(image->path);
 
         if (!is_writable(image)) {
@@ -395,8 +386,7 @@ void kmr_ctl_replica_images_close(struct kmr_ctl_image *recorded)
 void kmr_ctl_replica_images_mark_crashed(struct kmr_ctl_image *recorded,
                                          uint64_t until_ns)
 {
-    KMR_CTL_EACH_IMAGE(image, recorded)
-    {
+    KMR_CTL_EACH_IMAGE(image, recorded) {
         if (is_writable(image)) {
             /* A backup from before QEMU's start would match the old stamp. */
             image->stamped = false;
@@ -407,8 +397,7 @@ void kmr_ctl_replica_images_mark_crashed(struct kmr_ctl_image *recorded,
 
 void kmr_ctl_replica_images_recover_stamps(struct kmr_ctl_image *recorded)
 {
-    KMR_CTL_EACH_IMAGE(image, recorded)
-    {
+    KMR_CTL_EACH_IMAGE(image, recorded) {
         const char *path = image->crashed_ns || image->moved_ns
                                ? kmr_ctl_replica_images_locate(image)
                                : NULL;

@@ -97,8 +97,7 @@ static kmr_err examine(struct kmr_ctl_inspection *inspection,
 
 static bool has_dropped_disk(const struct kmr_ctl_inspection *inspection)
 {
-    KMR_CTL_EACH_IMAGE(image, inspection->recorded)
-    {
+    KMR_CTL_EACH_IMAGE(image, inspection->recorded) {
         if (image->kind == KMR_CTL_IMAGE_DISK &&
             !kmr_ctl_replica_images_find(inspection->found, image->name)) {
             return true;
@@ -166,8 +165,7 @@ kmr_err kmr_ctl_replica_inspect(struct kmr_ctl_inspection *inspection,
                                .images = KMR_IMAGES_INTACT,
                                .empty = true };
 
-    KMR_CTL_EACH_IMAGE(image, inspection->found)
-    {
+    KMR_CTL_EACH_IMAGE(image, inspection->found) {
         const struct kmr_ctl_image *before =
             kmr_ctl_replica_images_find(inspection->recorded, image->name);
         enum kmr_images state;
@@ -258,8 +256,7 @@ json_t *kmr_ctl_replica_inspect_findings(
 {
     json_t *findings = json_array();
 
-    KMR_CTL_EACH_IMAGE(image, inspection->found)
-    {
+    KMR_CTL_EACH_IMAGE(image, inspection->found) {
         const struct kmr_ctl_image *before =
             kmr_ctl_replica_images_find(inspection->recorded, image->name);
         struct kmr_info_image finding;

@@ -250,9 +250,9 @@ static bool applies_to(const struct kmr_ctl_condition *row,
 static void check_vms(struct kmr_ctl_facts *facts)
 {
     KMR_INFO_EACH(vm, facts->vms) {
-        /* A node that is cut off does not judge the guest. */
+        /* An isolated node does not judge the guest. */
         bool is_beyond =
-            vm->cut_off && (facts->row->is & ~KMR_CTL_PLIGHT_CUT_OFF);
+            vm->isolated && (facts->row->is & ~KMR_CTL_PLIGHT_ISOLATED);
 
         if (!is_beyond &&
             (!facts->focus || g_str_equal(facts->focus, vm->name))) {

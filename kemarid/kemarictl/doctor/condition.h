@@ -33,10 +33,10 @@ enum kmr_ctl_plight {
     KMR_CTL_PLIGHT_UNREPORTED = 1 << 4, /* It may still run. */
     KMR_CTL_PLIGHT_NO_STANDBY = 1 << 5,
     KMR_CTL_PLIGHT_IMPAIRED = 1 << 6, /* It lacks protection otherwise. */
-    KMR_CTL_PLIGHT_CUT_OFF = 1 << 7,  /* This node cannot know. */
+    KMR_CTL_PLIGHT_ISOLATED = 1 << 7, /* This node cannot know. */
     /* In these, kemarid can wait for something. */
     KMR_CTL_PLIGHT_WAITS = KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD |
-                           KMR_CTL_PLIGHT_NO_STANDBY | KMR_CTL_PLIGHT_CUT_OFF,
+                           KMR_CTL_PLIGHT_NO_STANDBY | KMR_CTL_PLIGHT_ISOLATED,
 };
 
 enum kmr_ctl_row_flag {

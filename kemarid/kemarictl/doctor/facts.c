@@ -80,8 +80,8 @@ bool kmr_ctl_facts_is_host(const struct kmr_ctl_facts *facts,
  * The nodes on the other side may have a majority, and may have moved on. Only
  * a guest that is seen running here rules that out.
  */
-static bool is_cut_off(const struct kmr_info_status *status,
-                       const struct kmr_info_pair *pair)
+static bool is_isolated(const struct kmr_info_status *status,
+                        const struct kmr_info_pair *pair)
 {
     bool runs_here = *pair->primary.node && !pair->stale &&
                      !kmr_ctl_pair_status_is(pair, "holding");
@@ -107,7 +107,7 @@ static bool has_lost_its_node(const struct kmr_ctl_facts *facts,
 static bool is_down(const struct kmr_ctl_facts *facts,
                     const struct kmr_ctl_vm_facts *vm)
 {
-    if (vm->cut_off || (*vm->pair->primary.node && !vm->booting)) {
+    if (vm->isolated || (*vm->pair->primary.node && !vm->booting)) {
         return false;
     }
     /* The operation may have disabled the resource. */
@@ -152,7 +152,7 @@ static void add_vm(struct kmr_ctl_facts *facts, struct kmr_info_pair *pair)
     vm.off = vm.booting || kmr_ctl_pair_status_is(pair, "stopped") ||
              kmr_ctl_pair_status_is(pair, "failed");
     vm.wanted = vm.target != KMR_CTL_TARGET_STOPPED && !vm.deleted;
-    vm.cut_off = vm.wanted && is_cut_off(facts->status, pair);
+    vm.isolated = vm.wanted && is_isolated(facts->status, pair);
     vm.down = is_down(facts, &vm);
     vm.lacks_standby = lacks_standby(&vm);
     vm.seeks_standby = vm.lacks_standby && pair->suspended_s == 0;

@@ -50,7 +50,7 @@ struct kmr_ctl_vm_facts {
     bool booting;       /* Its QEMU has not started the guest yet. */
     bool off;           /* It has no guest. */
     bool wanted;        /* Its resource is neither disabled nor deleted. */
-    bool cut_off;       /* It may run among nodes that this one cannot reach. */
+    bool isolated;      /* It may run among nodes that this one cannot reach. */
     bool down;          /* It should run in the cluster, but does not. */
     bool lacks_standby; /* It runs, and should have one. */
     bool seeks_standby; /* kemarid is also trying to give it one. */

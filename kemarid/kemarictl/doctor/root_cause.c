@@ -185,7 +185,7 @@ struct kmr_ctl_finding **kmr_ctl_root_cause_diagnose(
         diagnose_pair(vm->pair, own, count);
         kmr_ctl_advice_judge_choices(facts, vm);
         /* Each interface shows a stale state as unknown. */
-        vm->pair->stale |= vm->cut_off;
+        vm->pair->stale |= vm->isolated;
         for (size_t i = 0; i < count; i++) {
             if (own[i].finding && badness(&own[i]) > 0 &&
                 (!worst[i].finding || compare(&own[i], &worst[i]) < 0)) {

@@ -52,10 +52,10 @@ static void check_deleted_image(struct kmr_ctl_facts *facts,
     }
 }
 
-static void check_cut_off(struct kmr_ctl_facts *facts,
-                          const struct kmr_ctl_vm_facts *vm)
+static void check_isolated(struct kmr_ctl_facts *facts,
+                           const struct kmr_ctl_vm_facts *vm)
 {
-    if (vm->cut_off) {
+    if (vm->isolated) {
         KMR_CTL_UNMET(facts, .name = facts->local->name);
     }
 }
@@ -197,13 +197,13 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
     },
     /* This node reaches neither the quorum nor a majority of its voters. */
     {
-        .id = "guest-cut-off",
+        .id = "guest-unreachable",
         .topic = "guests",
         .severity = KMR_CTL_SEVERITY_UNKNOWN,
-        .is = KMR_CTL_PLIGHT_CUT_OFF,
-        .check_vm = check_cut_off,
+        .is = KMR_CTL_PLIGHT_ISOLATED,
+        .check_vm = check_isolated,
         .impact = "It is unknown whether the guest runs.",
-        .cause = "{name} is cut off, and the guest may run on the other "
+        .cause = "{name} is isolated, and the guest may run on the other "
                  "hosts, so look at the status there",
     },
     /* It should run, but has no QEMU. */

@@ -27,8 +27,8 @@ static void check_majority(struct kmr_ctl_facts *facts,
 
 static unsigned plight_of(const struct kmr_ctl_vm_facts *vm)
 {
-    if (vm->cut_off) {
-        return KMR_CTL_PLIGHT_CUT_OFF;
+    if (vm->isolated) {
+        return KMR_CTL_PLIGHT_ISOLATED;
     }
     if (vm->down) {
         return KMR_CTL_PLIGHT_DOWN;
@@ -75,7 +75,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_waits[] = {
         .id = "votes-missing",
         .topic = "quorum",
         .severity = KMR_CTL_SEVERITY_REMARK,
-        .explains = KMR_CTL_PLIGHT_HELD | KMR_CTL_PLIGHT_CUT_OFF,
+        .explains = KMR_CTL_PLIGHT_HELD | KMR_CTL_PLIGHT_ISOLATED,
         .check_vm = check_majority,
         .cause = "no vote from {name}",
         .action = "bring such a node back, with a writable " KMR_LOCALSTATEDIR

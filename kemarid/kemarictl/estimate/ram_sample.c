@@ -228,7 +228,7 @@ static void note_page(struct sampler *sampler, size_t index, const char *data)
 static int scan_batch(struct sampler *sampler, size_t first)
 {
     uint64_t base = page_at(sampler, first)->address, entries[SPAN_PAGES];
-    uint64_t remote[BATCH_PAGES];
+    uint64_t remote[BATCH_PAGES] = { 0 };
     size_t end = first + 1, count = 0, bytes;
 
     while (end < MIN(first + BATCH_PAGES, sampler->pages->len) &&

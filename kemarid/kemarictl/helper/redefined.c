@@ -117,7 +117,7 @@ static bool lacks_device(const struct kmr_ctl_domain *live,
 static bool differs_otherwise(const struct kmr_ctl_domain *live,
                               const struct kmr_ctl_domain *defined)
 {
-    /* libvirt rounds the size up, and computes it from any cells and modules. */
+    /* libvirt rounds the size up, and sums up any cells and modules. */
     bool other_memory =
         !kmr_xml_find(defined->root, "cpu/numa | devices/memory") &&
         (live->memory_bytes + MIB - 1) / MIB !=

@@ -185,8 +185,7 @@ static void list_watched(struct store *store, struct kmr_ctl_image *images)
 {
     json_t *list = kmr_ctl_replica_images_write(images);
 
-    KMR_CTL_EACH_IMAGE(image, images)
-    {
+    KMR_CTL_EACH_IMAGE(image, images) {
         json_t *item = json_object_get(list, image->name);
         struct kmr_imagestat status = kmr_imagewatch_stat(image->path);
         struct kmr_sharedfs fs;
@@ -374,8 +373,7 @@ static kmr_err accept_images(struct store *store)
     create_bitmap_file(history->vm); /* Saving syncs the directory. */
     TRY(save(store));
     /* QEMU's writes to a new volume need not change its stamp. */
-    KMR_CTL_EACH_IMAGE(image, found)
-    {
+    KMR_CTL_EACH_IMAGE(image, found) {
         if (kmr_ctl_lvm_clear_blank(image->stamp) != 0) {
             return kmr_ctl_fail(-EIO, "cannot clear the blank mark of %s",
                                 image->path);
@@ -478,7 +476,7 @@ static int print_reply(struct store *store, int err)
     g_autofree char *why =
         g_utf8_make_valid(err ? kmr_ctl_last_error() : explain(store), -1);
 
-    /* An open replica is not inspected, because QEMU changes it all the time. */
+    /* An open replica is not inspected, because QEMU keeps changing it. */
     if (!err && replica->meta.open) {
         *replica = (struct kmr_replica){ .meta = replica->meta,
                                          .images = KMR_IMAGES_INTACT,

@@ -244,8 +244,8 @@ static void on_vm_event(struct guest *guest,
                         const struct kmr_history_event *event)
 {
     refine_start(guest, event);
-    if (guest->period && IS(guest->period->unheard, event->node)) {
-        guest->period->unheard = NULL;
+    if (guest->period && IS(guest->period->silent_host, event->node)) {
+        guest->period->silent_host = NULL;
     }
     if (IS(event->from, "state") || IS(event->from, "ADOPTING")) {
         /* The node was only out of touch, and its guest has run all along. */
@@ -268,12 +268,12 @@ static void on_vm_event(struct guest *guest,
 static void on_fenced(struct guest *guest,
                       const struct kmr_history_event *event, bool is_owner)
 {
-    if (!is_owner && guest->period->unheard) {
+    if (!is_owner && guest->period->silent_host) {
         lose_standby(guest, event);
     } else if (is_owner && is_silent(guest) && !guest->owner_died) {
         lose_owner(guest, event);
-        /* The fencing of an unheard host only ends the outage. */
-        if (is_in(guest, KMR_PERIOD_DOWN) && !guest->period->unheard) {
+        /* The fencing of a silent host only ends the outage. */
+        if (is_in(guest, KMR_PERIOD_DOWN) && !guest->period->silent_host) {
             guest->period->cause = event;
         }
     }
@@ -297,7 +297,7 @@ static void on_host_gone(struct guest *guest,
     }
     /* A side that had outlived this host would have reported its loss. */
     if (ran && !observed && is_in(guest, KMR_PERIOD_HELD)) {
-        guest->period->unheard = other;
+        guest->period->silent_host = other;
     }
 }
 

@@ -28,7 +28,7 @@ struct kmr_period {
     const struct kmr_history_event *next;  /* that ended it, or NULL */
     const struct kmr_history_event *cause; /* that explains it best */
     /* Only this node can have kept a held guest, and it has said nothing. */
-    const char *unheard;
+    const char *silent_host;
 };
 
 /*

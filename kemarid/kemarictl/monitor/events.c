@@ -186,7 +186,8 @@ static kmr_err check_options(const struct kmr_ctl_args *args)
     if (since && parse_since(since) == 0) {
         return kmr_ctl_fail(
             -EINVAL,
-            "--since needs an age such as 90m, 12h or 30d, or a time such as 2027-01-31 12:00");
+            "--since needs an age such as 90m, 12h or 30d, or a time such as "
+            "2027-01-31 12:00");
     }
     if (views > 1) {
         return kmr_ctl_fail(

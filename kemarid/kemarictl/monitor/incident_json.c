@@ -95,11 +95,12 @@ static void append_outage(GString *text, const struct kmr_incident *incident)
 {
     const struct kmr_history_event *cause = incident->cause;
 
-    if (incident->unheard && !incident->was_down && !incident->closed) {
+    if (incident->silent_host && !incident->was_down && !incident->closed) {
         g_string_append_printf(text,
                                "is down, unless it has survived on %s, which "
                                "has not reported since (%s %s)",
-                               incident->unheard, cause->node, cause->reason);
+                               incident->silent_host, cause->node,
+                               cause->reason);
         return;
     }
     g_string_append_printf(text, "%s %s", incident->closed ? "was" : "is",

@@ -39,7 +39,7 @@ struct kmr_incident {
     const char *vm, *node, *reason;
     const char *new_primary, *standby; /* the nodes afterwards */
     const char *outcome;               /* a color, a decision, or the like */
-    const char *unheard;               /* OUTAGE: see struct kmr_period */
+    const char *silent_host;           /* OUTAGE: see struct kmr_period */
     const char *symptom;               /* FAILOVER: what the standby noticed */
     const char *takeover_failure; /* why the new primary has ended, or NULL */
     const char *failure;          /* why the boot or a new standby failed */
@@ -57,7 +57,7 @@ static inline double kmr_ctl_incident_seconds(
     return (double)event->time_us / 1e6;
 }
 
-/* Returns a duration in words, such as "0.2 s" or "3 min", as a scratch value. */
+/* Returns a duration such as "0.2 s" or "3 min", as a scratch value. */
 const char *kmr_ctl_incident_duration(double seconds);
 
 /* Returns the incident in words, without its subject, as a scratch value. */

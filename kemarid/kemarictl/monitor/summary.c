@@ -120,8 +120,8 @@ static void count_vm(struct kmr_ctl_summary *totals,
     totals->unmet += kmr_info_count(pair->unmet) > 0;
     totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
     totals->down += verdict == KMR_CTL_CRITICAL;
-    totals->unknown +=
-        has_case(pair, "guest-cut-off") || has_case(pair, "guest-unreported");
+    totals->unknown += has_case(pair, "guest-unreachable") ||
+                       has_case(pair, "guest-unreported");
     if (has_case(pair, "guest-stopped")) {
         totals->stopped++;
     } else if (vm->target == KMR_CTL_TARGET_NONPROMOTABLE) {

@@ -35,8 +35,7 @@ struct kmr_ctl_device_change {
     .group = KMR_CTL_GROUP_DEVICES,                          \
     .needs = KMR_CTL_NEEDS_GUEST | KMR_CTL_NEEDS_DEFINITION, \
     .leaves = KMR_CTL_UNFINISHED_DEVICE,                     \
-    .finishes = KMR_CTL_UNFINISHED_DEVICE,                   \
-    .state_size = sizeof(state)
+    .finishes = KMR_CTL_UNFINISHED_DEVICE, .state_size = sizeof(state)
 
 /* Fills in the zeroed `change` for the operation's running VM. */
 kmr_err kmr_ctl_device_change_load(struct kmr_ctl_operation *op,

@@ -18,7 +18,7 @@
 #define PREVIEW(X, OPTIONAL) X(risks, TEXT)
 KMR_INFO_TYPE(preview, PREVIEW);
 
-/* A node that is cut off sees the same as one whose peers have died. */
+/* An isolated node sees the same as one whose peers have died. */
 static void warn_of_isolation(const struct kmr_ctl_vm *vm,
                               struct kmr_ctl_plan *plan)
 {
@@ -30,7 +30,7 @@ static void warn_of_isolation(const struct kmr_ctl_vm *vm,
 
     kmr_ctl_plan_note(plan,
                       "WARNING: %s has lost contact with %s, and cannot know "
-                      "why. If it is only cut off, %s may be running there, "
+                      "why. If it is only isolated, %s may be running there, "
                       "and would run twice. Look there first, with: kemarictl "
                       "status %s",
                       vm->node, nodes, vm->name, vm->name);

@@ -43,7 +43,7 @@ static kmr_err run_on(const struct kmr_ctl_move_disk *move, const char **hosts,
     };
 
     KMR_INFO_EACH(node, hosts) {
-        struct move_disk_reply reply;
+        struct move_disk_reply reply = { 0 };
 
         TRY(kmr_ctl_error_prefix(KMR_CTL_CALL(move_disk, node, &request,
                                               &reply),

@@ -88,7 +88,7 @@ static bool bind_refused(const struct kmr_ctl_cluster *cluster,
     return false;
 }
 
-/* Finds the `places` anew, and notes why the guard keeps a guest in its own. */
+/* Updates the `places`, and notes why the guard keeps a guest in its own. */
 static kmr_err survey(struct kmr_ctl_standby_places *places,
                       struct kmr_ctl_plan *notes,
                       struct kmr_info_proposal *ret_proposal)

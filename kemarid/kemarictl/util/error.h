@@ -6,7 +6,8 @@
  * The one error convention of kemarictl. A function that returns kmr_err gives
  * 0, or else it has set the thread's last error and gives another value,
  * usually -errno. It does not print the error. -ENOTCONN means that kemarid is
- * not running. A function that returns a pointer may fail in this way with NULL.
+ * not running. A function that returns a pointer may fail in this way with
+ * NULL.
  *
  * The compiler refuses a call whose result is dropped. So a caller passes the
  * error on with TRY(), keeps its message with CATCH(), or ignores it with

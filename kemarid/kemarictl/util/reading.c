@@ -158,7 +158,8 @@ static int forward(const char *command, const struct kmr_ctl_args *args,
     if (err) {
         return kmr_ctl_error_report_call(kmr_ctl_fail(
             -ENOTCONN,
-            "kemarid did not answer in time, or serves too many readers; try again"));
+            "kemarid did not answer in time, or serves too many readers; try "
+            "again"));
     }
     trailer = strchr(reply->str, '\0') + 1;
     printf("%s%s", heading, reply->str);

@@ -41,7 +41,8 @@ static kmr_err require_root(int fd, bool above)
     if (status.st_uid != 0 || (is_shared && !(above && is_sticky))) {
         return kmr_ctl_fail(
             -EPERM,
-            "users other than root can write to %s; use another directory or, if you trust its content, run: chown root %s && chmod go-w %s",
+            "users other than root can write to %s; use another directory or, "
+            "if you trust its content, run: chown root %s && chmod go-w %s",
             path, path, path);
     }
     return 0;

@@ -13,7 +13,7 @@ double kmr_ctl_timestamp_parse(const char *text);
 /* Does the reverse, in whole seconds. */
 const char *kmr_ctl_timestamp_rfc3339(double seconds);
 
-/* Formats `seconds` since 1970 as local time, with the date unless it is today. */
+/* Formats `seconds` since 1970 as local time, with the date unless today. */
 const char *kmr_ctl_timestamp_format(double seconds);
 
 /* Formats the time since `when`, as in "5 min ago". */

@@ -28,7 +28,7 @@ static uint32_t memory_mib(const xmlNode *config, const char *vm,
     return domain ? (uint32_t)MIN(domain->memory_bytes >> 20, INT32_MAX) : 0;
 }
 
-/* Returns the <op> of the action that fits the VM's kind of resource, or NULL. */
+/* Returns the <op> of the action for the VM's kind of resource, or NULL. */
 static xmlNode *find_op(const xmlNode *config, const char *vm,
                         const char *of_clone, const char *of_primitive)
 {

@@ -14,8 +14,8 @@
 
 /*
  * Raises the timeout of the action that boots `vm` in a copy of the
- * configuration, if the memory of `domain` needs that. NULL stands for the defined
- * domain. With `restores`, the boot loads a saved state.
+ * configuration, if the memory of `domain` needs that. NULL stands for the
+ * defined domain. With `restores`, the boot loads a saved state.
  */
 kmr_err kmr_ctl_boot_time_allow(xmlNode *config, const char *vm,
                                 const struct kmr_ctl_domain *domain,

@@ -74,7 +74,7 @@ json_t *kmr_ctl_client_query(const char *command, int wait_ms,
     return out ? json_loads(out, 0, NULL) : NULL;
 }
 
-/* Takes a request that ends or moves a guest, or loses data, through the gate. */
+/* A request that ends or moves a guest, or loses data, passes the gate. */
 static kmr_err pass_gate(const char *const *request)
 {
     static const struct {
@@ -160,8 +160,8 @@ const char *kmr_ctl_client_strerror(int err)
     case -EACCES:
     case -EPERM:
         if (kmr_ctl_reading_is_member()) {
-            return "permission denied: changes need root; the group " KMR_READERS_GROUP
-                   " may only look";
+            return "permission denied: changes need root; the "
+                   "group " KMR_READERS_GROUP " may only look";
         }
         return "permission denied: changes need root; to only look, join the "
                "group " KMR_READERS_GROUP;

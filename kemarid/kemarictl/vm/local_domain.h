@@ -40,7 +40,7 @@ kmr_err kmr_ctl_local_domain_is(const char *vm, const char *filter);
 enum kmr_ctl_domain_view {
     KMR_CTL_VIEW_NEXT_BOOT,
     KMR_CTL_VIEW_MIGRATABLE, /* as it runs, fit for another host */
-    KMR_CTL_VIEW_FULL, /* with all that libvirt has found, such as the aliases */
+    KMR_CTL_VIEW_FULL, /* with all that libvirt has found, such as aliases */
 };
 
 /* Gets a view of the domain, including any passwords. */

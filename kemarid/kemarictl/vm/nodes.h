@@ -19,7 +19,7 @@ const char **kmr_ctl_nodes_hosts(const xmlNode *config, const char *vm);
 /* Gets these hosts for a helper, which has no snapshot. */
 kmr_err kmr_ctl_nodes_load_hosts(const char *vm, const char ***ret_hosts);
 
-/* Returns true if this node is the first by name of the online hosts of `vm`. */
+/* Returns true if this node is the first online host of `vm`, by name. */
 bool kmr_ctl_nodes_is_first_host(const struct kmr_ctl_cluster *cluster,
                                  const char *vm);
 

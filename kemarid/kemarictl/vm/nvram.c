@@ -350,9 +350,9 @@ static kmr_err boot(struct session *session, const char *previous, bool forced)
 
     TRY(begin(session, &lock));
     /*
-     * A guest that last ran under Kemari 0.2 has left no copy, so its last owner
-     * has the original. The record no longer names that node, so the label must,
-     * even if this boot fails.
+     * A guest that last ran under Kemari 0.2 has left no copy, so its last
+     * owner has the original. The record no longer names that node, so the
+     * label must, even if this boot fails.
      */
     if (!label->present ||
         (*previous && !kmr_info_contains(label->nodes, previous))) {

@@ -47,7 +47,7 @@ bool kmr_ctl_pair_status_is_fresh(const struct kmr_info_pair *pair,
 const char *kmr_ctl_pair_status_state(const struct kmr_info_pair *pair);
 const char *kmr_ctl_pair_status_reason(const struct kmr_info_pair *pair);
 
-/* Returns that reason, unless `config` knows that the VM is being transferred. */
+/* Returns that reason, unless `config` knows that the VM is in a transfer. */
 const char *kmr_ctl_pair_status_explain(const xmlNode *config,
                                         const struct kmr_info_pair *pair);
 

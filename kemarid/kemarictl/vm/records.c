@@ -128,8 +128,7 @@ static bool has_images(const char *vm)
     if (QUIETLY(kmr_ctl_replica_history_read(vm, &history)) != 0) {
         return true;
     }
-    KMR_CTL_EACH_IMAGE(image, history.images)
-    {
+    KMR_CTL_EACH_IMAGE(image, history.images) {
         if (image->kind == KMR_CTL_IMAGE_DISK &&
             strcmp(image->name, KMR_DOMXML_TPM_TARGET) != 0 &&
             (access(image->path, F_OK) == 0 || errno != ENOENT)) {

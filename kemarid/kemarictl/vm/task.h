@@ -64,8 +64,8 @@ extern const char *kmr_ctl_online_nodes[];
 
 /*
  * Runs the task on each node of the list `nodes`. Fails with "NODE: REASON"
- * unless it succeeds on all, and before it runs anywhere if one is offline. Gets
- * an optional list of `struct id_answer`, for KMR_INFO_EACH().
+ * unless it succeeds on all, and before it runs anywhere if one is offline.
+ * Gets an optional list of `struct id_answer`, for KMR_INFO_EACH().
  */
 #define KMR_CTL_CALL_ALL(id, nodes, request, ret_answers) \
     id##_call_many(nodes, true, request, ret_answers)

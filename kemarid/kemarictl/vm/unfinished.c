@@ -279,7 +279,7 @@ json_t *kmr_ctl_unfinished_list(const xmlNode *config)
         struct kmr_ctl_unfinished entry =
             *(struct kmr_ctl_unfinished *)g_hash_table_lookup(all, vm->data);
 
-        /* The command may have ended between the snapshot and the lock's test. */
+        /* The command may have ended after the snapshot was loaded. */
         if (!entry.running &&
             (later.config ||
              QUIETLY(kmr_ctl_cluster_load(&later, KMR_CTL_CLUSTER_CONFIG)) ==

@@ -61,8 +61,8 @@ struct kmr_ctl_unfinished kmr_ctl_unfinished_on(const xmlNode *config,
                                                 const char *node);
 
 /*
- * Returns those of all VMs as a new array (docs/interfaces.md), or NULL for NULL.
- * Before it calls one interrupted, it looks at the live CIB again.
+ * Returns those of all VMs as a new array (docs/interfaces.md), or NULL for
+ * NULL. Before it calls one interrupted, it looks at the live CIB again.
  */
 json_t *kmr_ctl_unfinished_list(const xmlNode *config);
 

@@ -452,7 +452,7 @@ kmr_err kmr_ctl_vm_delete_resource(struct kmr_ctl_vm *vm)
                                   vm->name);
 }
 
-/* Returns what delays the boot, or "". `unplanned` is the scheduler's reason. */
+/* Returns what delays the boot, or "". `unplanned` is Pacemaker's reason. */
 static const char *boot_obstacle(const struct kmr_ctl_vm *vm,
                                  const char *unplanned)
 {

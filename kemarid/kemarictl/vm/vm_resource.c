@@ -123,7 +123,7 @@ const char *kmr_ctl_vm_resource_note(const xmlNode *config, const char *vm,
 
 /* ---- The state ---- */
 
-/* Returns true if an instance in crm_mon's output meets an XPath `condition`. */
+/* Returns true if an instance in `mon` meets an XPath `condition`. */
 static bool has_instance(const xmlNode *mon, const char *id,
                          const char *condition)
 {

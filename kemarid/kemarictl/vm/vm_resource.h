@@ -53,7 +53,8 @@ const char *kmr_ctl_vm_resource_note(const xmlNode *config, const char *vm,
 /*
  * Returns the ID for a new primitive of `vm`, as a scratch value. That is VM if
  * Pacemaker allows it, and if only the optional resource `replaced` uses VM or
- * VM-clone. Otherwise it has a prefix, and the primitive gets the parameter `vm`.
+ * VM-clone. Otherwise it has a prefix, and the primitive gets the parameter
+ * `vm`.
  */
 const char *kmr_ctl_vm_resource_choose_id(const xmlNode *config, const char *vm,
                                           const char *replaced);

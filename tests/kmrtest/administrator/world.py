@@ -183,7 +183,7 @@ class World:
             Path(disks.host_path(node, "/etc/libvirt/qemu")))]
         self.qemus = {node: pid for node in self.nodes
                       if (pid := self.qemu_pid(node))}
-        # Each start of the service makes its file anew.
+        # Each start of the service makes its file again.
         self.service = {
             node: inode for node in self.nodes
             if (inode := _inode(disks.live_path(node, SERVICE_FILE)))}

@@ -119,7 +119,7 @@ class Cluster:
         (TOP / "work/disk.xml").write_text(DISK)
 
     def reset(self, *states: str) -> None:
-        """Starts anew with both VMs protected, and then enters `states`."""
+        """Starts again with both VMs protected, and then enters `states`."""
         self.server.kemarid = Kemarid()
         self.write_files()
         if not self.protected:
