@@ -70,7 +70,7 @@ def look_around():
     """Each release reads the reports, surveys and notes of the other."""
     for node in base.nodes():
         assert_kemarictl(node, "status", 0, "1 of 1 VMs protected")
-        assert_kemarictl(node, "overview", 0, "vm0")
+        assert_kemarictl(node, "overview", 0, "1 VM would continue")
         assert_kemarictl(node, "streams", 0, "vm0")
         report = pair.output(node, "kemarictl doctor")
         assert "the Kemari versions differ" in report
@@ -173,11 +173,12 @@ def test_failover_into_the_new_emulator(release, new_stage, vm):
 
 @pytest.mark.parametrize("release", [build.RELEASE])
 def test_estimate_measures_the_links_to_both_releases(release, new_stage, lab):
+    emulators.install(build.release_emulator(release))
     plain.start()
     for node in "node2", "node1":
         install(node, release, new_stage)
         faults.systemctl(node, "restart", "kemarid")
-        pair.wait_for_output("node1", "kemarictl status", "3 nodes, quorate")
+        pair.wait_for_output("node1", "kemarictl overview", "OK: ")
         links = pair.kemarictl("node1", "estimate", "vm0", "--for=1s")["links"]
         assert [link.get("error") for link in links] == [None, None]
 
