@@ -10,9 +10,11 @@ QUERIES = ("estimate", "console", "backup --list", "backup --run")
 # Only these commands, and the option --reboot, may end a running guest.
 ENDING = ("stop", "reboot", "reset", "restore", "force-boot", "site sync",
           "site demote", "site promote")
-# This matches a preview that promises a boot, and not "when it next boots".
-PROMISE = re.compile(r"^(?!.*\b(when|if|until|never)\b).*\bboots\b",
-                     re.MULTILINE | re.IGNORECASE)
+# This matches a preview that promises a boot. "When it next boots" does not,
+# and neither does "its newest replica boots, whatever the origin is".
+PROMISE = re.compile(
+    r"^(?!.*\b(when|if|until|never|whatever)\b).*\bboots\b",
+    re.MULTILINE | re.IGNORECASE)
 UNIT_KIB = {"KiB": 1, "MiB": 1024}
 
 
