@@ -256,7 +256,12 @@ def test_repair_of_a_mismatch_needs_consent(state, cib, kemarid_stub):
 @cases("state", finished=State("", set()))
 def test_large_guest_gets_time_to_boot(state, cib, spawn):
     """kemarid allows 30 s, and a second for each GiB above 16."""
-    Path("/run/stub-status.json").write_text('{"node": "node1", "pairs": []}')
+    Path("/run/stub-status.json").write_text(json.dumps(dict(
+        node="node1", quorate=True, nodes=["node1"], pairs=[],
+        members=[dict(name="node1", corosync=True, responsive=True,
+                      survey=dict(libvirt=True, memory_mib=512 << 10))])))
+    run("crm_simulate", "--xml-file", cib, "--save-output", cib, "--simulate",
+        "--quorum=true", "--node-up=node1")
     cib.write_text(cib.read_text().replace("16384", str(256 << 20)).replace(
         "</primitive>", "<operations><op id='op' name='promote' interval='0s' "
         "timeout='90s'/></operations></primitive>"))

@@ -132,7 +132,8 @@ static void on_request(struct kmr_ipc_client *client, int argc,
         kmr_ipc_reply(client, 0, unreadable, "");
     } else if (argc > 0 && strcmp(argv[0], "status") == 0) {
         kmr_ipc_reply(client, 0, status, "");
-    } else if (argc > 1 && strcmp(argv[1], "mute") == 0) {
+    } else if (argc > 1 && strcmp(argv[1], "mute") == 0 &&
+               strcmp(argv[0], "events") != 0) {
         /* Commands for this VM fail without a message. */
         kmr_ipc_reply(client, 1, "", "");
     } else if (argc > 0 && strcmp(argv[0], "health") == 0) {
