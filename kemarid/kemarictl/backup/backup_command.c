@@ -189,7 +189,7 @@ static void plan_pruning(struct kmr_ctl_operation *op)
         "Then all chains but the newest %u are removed, except what a label "
         "or a newer undo point needs.",
         keep);
-    /* An undo point has the only copy of the writes that its restore replaced. */
+    /* Only an undo point has the writes that its restore has replaced. */
     KMR_INFO_EACH(name, names) {
         if (kmr_ctl_backup_store_kind(name) == KMR_CTL_BACKUP_UNDO) {
             kmr_ctl_plan_note(&op->plan, "  the undo point %s may be removed",

@@ -25,7 +25,7 @@ static bool is_superseded(const struct kmr_ctl_operation *op)
     return peer->generation > op->vm.site.generation;
 }
 
-/* No dependent may keep a guest running at both sites, so they are only named. */
+/* Dependents are only named, since none may keep a guest on at both sites. */
 static const char *name_dependents(const struct kmr_ctl_cluster *cluster,
                                    const char *vm)
 {
@@ -350,8 +350,8 @@ static kmr_err check_demote(struct kmr_ctl_operation *op)
     TRY(kmr_ctl_backup_check(op, outgoing_store(site)));
     KMR_CTL_PLAN(
         &op->plan, KMR_CTL_STOP, .vm = site->vm,
-        .text =
-            "It shuts down for a final copy, and this site gives up the ticket.");
+        .text = "It shuts down for a final copy, and this site gives up the "
+                "ticket.");
     KMR_CTL_PLAN(&op->plan, KMR_CTL_CONFIGURE,
                  .edit = kmr_ctl_site_ticket_assume_revoked,
                  .data = site->ticket);

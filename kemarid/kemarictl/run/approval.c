@@ -14,7 +14,9 @@
 
 struct kmr_ctl_approval {
     struct kmr_ctl_plan plan;
-    /* The guard has its own snapshot, so that no view of the command changes. */
+    /*
+     * The guard has its own snapshot, so that no view of the command changes.
+     */
     struct kmr_ctl_cluster cluster;
     GHashTable *locks; /* by name, without the runner's own */
     GHashTable *said;  /* the lines that the user has seen */

@@ -150,7 +150,9 @@ static kmr_err review_step(unsigned kinds, const char *subject, bool is_first)
     if (deletion) {
         return review_under_ban(&step, deletion->vm);
     }
-    /* The whole plan counts on its stop; only the step shows that it is done. */
+    /*
+     * The whole plan counts on its stop; only the step shows that it is done.
+     */
     if (is_first && !kmr_ctl_plan_find(&step, KMR_CTL_OVERWRITE, NULL)) {
         return 0;
     }
