@@ -173,7 +173,7 @@ def test_killed_creation_is_finished_or_canceled(guest):
     guest.install("node1")
     kill(define, "cibadmin", "patch*promotable")
     guest.define()
-    kill(define, "cibadmin", "patch*promotable")
+    kill(define, "cibadmin", "patch*kemarictl?start")
     guest.file("node3").unlink()
     guest.kemarictl("node2", "start")
     assert guest.file("node3").exists()
