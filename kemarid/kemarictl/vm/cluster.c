@@ -369,7 +369,7 @@ kmr_err kmr_ctl_cluster_edit(const struct kmr_ctl_cluster *cluster,
     if (!kmr_xml_find(cluster->config, "self::*[resources][constraints]")) {
         return kmr_ctl_fail(-EACCES, "this user cannot read the whole CIB");
     }
-    xmlDoc *copy = kmr_ctl_keep(xmlCopyDoc(cluster->cib->doc, 1), free_copy);
+    xmlDoc *copy = kmr_ctl_keep(xmlCopyDoc(cluster->config->doc, 1), free_copy);
 
     /* A difference from a newer snapshot would revert the changes of others. */
     copy->_private = dump(cluster->config);
