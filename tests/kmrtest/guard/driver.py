@@ -101,7 +101,7 @@ class Driver(contextlib.ExitStack):
         def result(node: str) -> dict[str, Any]:
             if message["task"] == "survey-storage":
                 vm = world.vms[message["request"]["vm"]]
-                files = [vm.image] * (node in vm.current)
+                files = {vm.image: True} if node in vm.current else {}
                 return {"storage": {"vm": vm.name, "node": node, "files": files,
                                     "existing": files}}
             missing = [f"/iso/{name}" for name, vm in world.vms.items()

@@ -7,7 +7,6 @@ import random
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 from xml.etree.ElementTree import Element, tostring
 
 from kmrtest.guard.driver import Driver, Effect, Outcome
@@ -20,13 +19,12 @@ HEARTBEAT = "class='ocf' provider='heartbeat' type='{}'"
 # These run as they are.
 REAL = ("start", "start", "stop", "stop --force", "reboot", "reset", "handover",
         "handover", "takeover", "drill", "drain", "discard", "force-boot",
-        "define", "domrename", "undefine", "undefine --remove-all-storage")
-# These are plans for the command `declare`. Two stand for commands that need
-# images or libvirt. The others lack the checks that a real command makes, too.
-DECLARED = "restore", "adopt", "define and boot", "delete", "need all"
+        "domrename", "undefine", "undefine --remove-all-storage")
+# These are plans for the command `declare`. Three stand for commands that need
+# images, libvirt or the emulator. The last two lack a command's own checks.
+DECLARED = "restore", "adopt", "define", "delete", "need all"
 FOR_STOPPED = ("start", "force-boot", "domrename", "delete", "undefine",
                "undefine --remove-all-storage")
-NEW_XML = Path("/run/new.xml")
 CONSENT = "CONSENT  --accept-data-loss"
 
 
@@ -150,14 +148,6 @@ def adopt(world: World) -> list[Effect]:
             {"kind": "boot", "vm": "new", "node": old.node, "live": True}]
 
 
-def careless_copy(rng: random.Random, vm: Vm) -> str:
-    """Returns the domain `new`, which may have kept something of `vm`."""
-    new = new_vm("new", 9)
-    if copied := rng.choice(["uuid", "image", "mac", None, None]):
-        setattr(new, copied, getattr(vm, copied))
-    return new.domain()
-
-
 def declared_plan(rng: random.Random, label: str, world: World,
                   vm: Vm) -> list[Effect]:
     here = {"vm": vm.name, "node": rng.choice(world.online)}
@@ -172,7 +162,10 @@ def declared_plan(rng: random.Random, label: str, world: World,
         return [{"kind": "need"}]
     if label == "adopt":
         return adopt(world)
-    return [{"kind": "define", "vm": "new", "xml": careless_copy(rng, vm)},
+    new = new_vm("new", 9)
+    if copied := rng.choice(["uuid", "image", "mac", None, None]):
+        setattr(new, copied, getattr(vm, copied))
+    return [{"kind": "define", "vm": "new", "xml": new.domain()},
             {"kind": "boot", "vm": "new"}]
 
 
@@ -186,17 +179,13 @@ def random_case(rng: random.Random, world: World) -> Case:
     if label == "drain":
         return Case(label, [label, rng.choice(world.online),
                             "--accept-unprotected"], later)
-    if label == "define":
-        NEW_XML.write_text(careless_copy(rng, world.vms[name]))
-        return Case(label, [label, str(NEW_XML), "--disks=replicated",
-                            "--allow-guest-changes"], later)
     if label == "domrename":
-        return Case(label, [label, name, rng.choice(["new", "new", *VMS])],
-                    later)
+        target = "new" if rng.random() < 0.8 else rng.choice(VMS)
+        return Case(label, [label, name, target], later)
     if label in REAL:
         return Case(label, [*label.split(), name], later)
     plan = declared_plan(rng, label, later, later.vms[name])
-    subject = "new" if label in ("define and boot", "adopt") else name
+    subject = "new" if label in ("define", "adopt") else name
     return Case(label, ["declare", subject, json.dumps(plan)], later)
 
 
