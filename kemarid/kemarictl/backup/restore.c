@@ -30,9 +30,14 @@ static kmr_err check_again(struct kmr_ctl_vm *vm,
 
     TRY(kmr_ctl_vm_update_resource(vm));
     TRY(kmr_ctl_vm_refresh(vm));
-    /* Each boot changes the record, and outdates the undo point. */
-    if (vm->resource.enabled || vm->resource.active ||
-        (restore->undo && vm->generation != restore->generation)) {
+    /*
+     * Each boot changes the record, and outdates the undo point. But so does a
+     * vote on the voters, as after the forced selection of an earlier attempt.
+     */
+    bool may_have_booted = restore->undo && !restore->is_barred &&
+                           vm->generation != restore->generation;
+
+    if (vm->resource.enabled || vm->resource.active || may_have_booted) {
         return kmr_ctl_fail(
             -EBUSY, "%s was enabled during the restore; repeat the command",
             vm->name);
@@ -68,6 +73,7 @@ static kmr_err keep_differences(struct kmr_ctl_vm *vm,
     QUIETLY(kmr_ctl_vm_check_images(vm));
     TRY(kmr_ctl_vm_refresh(vm));
     restore->generation = vm->generation;
+    restore->is_barred = vm->resource.restoring[0] != '\0';
     if (!kmr_ctl_restore_plan_can_roll_back(vm, restore)) {
         return kmr_ctl_fail(-ESTALE, "this node lacks the guest's last state");
     }
@@ -179,11 +185,12 @@ static kmr_err replace_images(const struct kmr_ctl_vm *vm,
 }
 
 kmr_err kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
-                                const struct kmr_ctl_restore *restore)
+                                struct kmr_ctl_restore *restore)
 {
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, set_marker, vm));
     /* A start may have come just before the parameter. */
     TRY(check_again(vm, restore));
+    restore->is_barred = true;
     TRY(replace_images(vm, restore));
     if (vm->replicated) {
         TRY(check_again(vm, restore));

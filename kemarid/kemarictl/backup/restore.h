@@ -16,6 +16,6 @@ kmr_err kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
 
 /* Then replaces the disks. The VM stays disabled. */
 kmr_err kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
-                                const struct kmr_ctl_restore *restore);
+                                struct kmr_ctl_restore *restore);
 
 #endif

@@ -27,6 +27,7 @@ struct kmr_ctl_restore {
     /* The steps set these. */
     const char *undo;     /* the undo point that has the old data, or NULL */
     long long generation; /* of the ownership record, when that was made */
+    bool is_barred; /* The marker prevents a boot, so that no longer counts. */
 };
 
 /* Verifies the backup, and declares the effects from the stop to the boot. */
