@@ -244,7 +244,7 @@ static void on_vm_event(struct guest *guest,
                         const struct kmr_history_event *event)
 {
     refine_start(guest, event);
-    if (guest->period && IS(guest->period->silent_host, event->node)) {
+    if (is_silent(guest) && IS(guest->period->silent_host, event->node)) {
         guest->period->silent_host = NULL;
     }
     if (IS(event->from, "state") || IS(event->from, "ADOPTING")) {
@@ -268,7 +268,7 @@ static void on_vm_event(struct guest *guest,
 static void on_fenced(struct guest *guest,
                       const struct kmr_history_event *event, bool is_owner)
 {
-    if (!is_owner && guest->period->silent_host) {
+    if (!is_owner && is_silent(guest) && guest->period->silent_host) {
         lose_standby(guest, event);
     } else if (is_owner && is_silent(guest) && !guest->owner_died) {
         lose_owner(guest, event);
