@@ -34,7 +34,7 @@ static GPtrArray *list_parts(const char *xml)
     KMR_XML_EACH(part, root, PARTS) {
         xmlBuffer *buffer = xmlBufferCreate();
 
-        xmlNodeDump(buffer, root->doc, part, 0, 0);
+        xmlNodeDump(buffer, part->doc, part, 0, 0);
         g_ptr_array_add(parts,
                         g_strdup((const char *)xmlBufferContent(buffer)));
         xmlBufferFree(buffer);
