@@ -123,6 +123,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/local_replica.c kemarid/daemon/local_replica.h \
 	kemarid/daemon/main.c \
 	kemarid/daemon/host_survey.c kemarid/daemon/host_survey.h \
+	kemarid/daemon/host_survey_lookup.c kemarid/daemon/host_survey_state.h \
 	kemarid/daemon/memory_keeper.c kemarid/daemon/memory_keeper.h \
 	kemarid/daemon/memory_watch.c kemarid/daemon/memory_watch.h \
 	kemarid/daemon/membership.c kemarid/daemon/membership.h \

@@ -14,6 +14,7 @@
 #include "common/proc.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
+#include "daemon/host_survey_state.h"
 #include "daemon/image_notes.h"
 #include "daemon/network_watch.h"
 #include "daemon/node_load.h"
@@ -31,35 +32,14 @@
 #define SURVEY_MAX (24u * 1024) /* bytes */
 #define DISPLAY_MAX 128u        /* bytes; a socket's path has at most 107 */
 #define TICK_MS 1000u
-#define INTERVAL_MS 20000u
 #define REPAIR_INTERVAL_MS 5000u /* while someone may be at work */
 #define HUNG_MS 45000u
 /* A node's status came this long after its last heartbeat, so it was alive. */
 #define SILENCE_MS 4000u
 #define PAUSE_MAX_MS 5000 /* Corosync has dropped the node by then. */
 #define TIMEOUT_MS 120000u
-#define VALID_MS (3 * INTERVAL_MS)
 /* A child that hangs on storage may be unkillable, and the VMs need theirs. */
 #define CHILDREN_MAX (KMR_CHILD_MAX / 4)
-
-struct received {
-    json_t *survey, *notes;
-    uint32_t nodeid;
-    uint64_t time_ms;
-    struct kmr_config_pause pause; /* This outlasts a restart of its kemarid. */
-};
-
-struct kmr_host_survey {
-    struct kmr_timer timer;
-    struct kmr_child *child;
-    json_t *inspected; /* the last result of the child */
-    uint64_t due_ms;
-    uint64_t awaited_ms; /* since when a result is missing, or 0 */
-    unsigned vm_count;   /* at the last start of the child */
-    json_t *sent, *sent_notes;
-    uint64_t resend_ms;
-    struct received nodes[KMR_GROUP_MAX]; /* as in group.members */
-};
 
 static bool needs_repair(const json_t *found)
 {
@@ -117,7 +97,7 @@ static void inspect(struct kmr_daemon *daemon, uint64_t now_ms)
     task = format_task();
     spec.input = task;
     if (kmr_child_start(&spec, on_inspected, state, &state->child) == 0) {
-        state->due_ms = now_ms + INTERVAL_MS;
+        state->due_ms = now_ms + KMR_SURVEY_INTERVAL_MS;
         state->awaited_ms = state->awaited_ms ? state->awaited_ms : now_ms;
         state->vm_count = daemon->vm_count;
     }
@@ -324,7 +304,7 @@ static void send_survey(struct kmr_daemon *daemon, uint64_t now_ms)
     state->sent = json_incref(survey);
     json_decref(state->sent_notes);
     state->sent_notes = json_incref(notes);
-    state->resend_ms = now_ms + INTERVAL_MS;
+    state->resend_ms = now_ms + KMR_SURVEY_INTERVAL_MS;
 }
 
 static void on_tick(void *data)
@@ -381,7 +361,8 @@ static uint32_t read_pause_ms(const json_t *object, const char *key)
  * Each node judges all others, so all need the timeouts for the slowest bond. A
  * kemarid's first survey has yet to look for its own.
  */
-static void follow_bonds(struct kmr_daemon *daemon, struct received *last)
+static void follow_bonds(struct kmr_daemon *daemon,
+                         struct kmr_received_survey *last)
 {
     const json_t *bond = json_object_get(last->survey, "bond");
     struct kmr_config_pause longest = {};
@@ -403,7 +384,7 @@ bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
                                 const struct kmr_member *node,
                                 const struct kmr_msg *msg)
 {
-    struct received *last =
+    struct kmr_received_survey *last =
         &daemon->survey->nodes[node - daemon->group.members];
     json_auto_t *message = NULL;
 
@@ -418,7 +399,7 @@ bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
     }
     json_decref(last->survey);
     json_decref(last->notes);
-    *last = (struct received){
+    *last = (struct kmr_received_survey){
         .survey = json_incref(json_object_get(message, "survey")),
         .notes = json_incref(json_object_get(message, "notes")),
         .nodeid = node->nodeid,
@@ -428,31 +409,4 @@ bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
     };
     follow_bonds(daemon, last);
     return true;
-}
-
-json_t *kmr_host_survey_get(const struct kmr_daemon *daemon,
-                            const struct kmr_member *node)
-{
-    const struct received *last =
-        &daemon->survey->nodes[node - daemon->group.members];
-
-    return node->present && last->nodeid == node->nodeid &&
-                   json_is_object(last->survey) &&
-                   kmr_now_ms() < last->time_ms + VALID_MS
-               ? last->survey
-               : NULL;
-}
-
-json_t *kmr_host_survey_note(const struct kmr_daemon *daemon, const char *node,
-                             const char *vm)
-{
-    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        const struct kmr_member *member = &daemon->group.members[i];
-
-        if (strcmp(member->name, node) == 0 &&
-            kmr_host_survey_get(daemon, member)) {
-            return json_object_get(daemon->survey->nodes[i].notes, vm);
-        }
-    }
-    return NULL;
 }

@@ -142,6 +142,7 @@ kemarictl_SOURCES = \
 	%D%/guard/judge.c %D%/guard/judge.h \
 	%D%/guard/plan.c %D%/guard/plan.h \
 	%D%/guard/preview.c %D%/guard/preview.h \
+	%D%/guard/remark.c \
 	%D%/guard/rule_boot.c %D%/guard/rule_bystanders.c \
 	%D%/guard/rule_data.c %D%/guard/rule_move.c \
 	%D%/guard/rule_nodes.c %D%/guard/rule_unique.c %D%/guard/unique.h \

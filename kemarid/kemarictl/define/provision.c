@@ -20,16 +20,6 @@
 #include "kemarictl/vm/domain.h"
 #include "storage/image.h"
 
-void kmr_ctl_provision_say(struct kmr_ctl_plan *plan, const char *node,
-                           const char *text)
-{
-    if (plan) {
-        kmr_ctl_plan_note(plan, "  %s: %s", node, text);
-    } else {
-        printf("  %s: %s\n", node, text);
-    }
-}
-
 static struct kmr_ctl_plan *plan_of(const struct kmr_ctl_provision *provision)
 {
     return provision->apply ? NULL : provision->plan;

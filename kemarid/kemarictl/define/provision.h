@@ -41,10 +41,6 @@ struct kmr_ctl_provision {
  */
 kmr_err kmr_ctl_provision(const struct kmr_ctl_provision *provision);
 
-/* Adds a line about `node` to `plan`, or prints it for NULL. */
-void kmr_ctl_provision_say(struct kmr_ctl_plan *plan, const char *node,
-                           const char *text);
-
 /*
  * Sets `sizes` to a scratch value with those of the images on `source`, from
  * any node.

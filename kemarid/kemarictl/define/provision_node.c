@@ -407,6 +407,16 @@ static kmr_err provision_run(const struct provision_request *request,
     return 0;
 }
 
+void kmr_ctl_provision_say(struct kmr_ctl_plan *plan, const char *node,
+                           const char *text)
+{
+    if (plan) {
+        kmr_ctl_plan_note(plan, "  %s: %s", node, text);
+    } else {
+        printf("  %s: %s\n", node, text);
+    }
+}
+
 kmr_err kmr_ctl_provision_here(const char *node, const char *xml, json_t *sizes,
                                struct kmr_ctl_plan *plan)
 {

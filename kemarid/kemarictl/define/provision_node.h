@@ -35,6 +35,10 @@ KMR_INFO_TYPE(disk_size, KMR_CTL_DISK_SIZE);
 KMR_CTL_TASK_DECLARE(provision, KMR_CTL_PROVISION_REQUEST,
                      KMR_CTL_PROVISION_REPLY);
 
+/* Adds a line about `node` to `plan`, or prints it for NULL. */
+void kmr_ctl_provision_say(struct kmr_ctl_plan *plan, const char *node,
+                           const char *text);
+
 /*
  * Creates the images in `sizes` on the local `node`, as on any other
  * host. With a `plan`, it only checks, and notes them there.

@@ -80,7 +80,7 @@ static kmr_err add_sum(GString *sums, const char *directory, const char *name)
  */
 static kmr_err read_sums(const char *path, GStrv *ret_lines, char **ret_parent)
 {
-    bool full = kmr_ctl_backup_store_is_full(path);
+    bool full = g_str_has_suffix(path, "-full");
     g_autofree char *pattern = g_strconcat(
         full ? ""
              : "\\w{64}  \\.\\./" KMR_CTL_BACKUP_NAME_PATTERN "/" SUMS "\n",

@@ -6,17 +6,7 @@
 #include "kemarictl/guard/forecast.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition.h"
-#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/task.h"
-
-const struct kmr_info_pair *kmr_ctl_evidence_pair(
-    const struct kmr_ctl_evidence *evidence, const char *vm)
-{
-    const struct kmr_info_pair *pair =
-        KMR_INFO_FIND(evidence->cluster->status->pairs, name, vm);
-
-    return pair ? pair : kmr_ctl_pair_status_none();
-}
 
 static void add_claim(struct kmr_ctl_evidence *evidence, const char *vm,
                       const struct kmr_ctl_definition *definition,

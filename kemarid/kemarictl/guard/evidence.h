@@ -10,6 +10,7 @@
 
 #include "kemarictl/disk/domain.h"
 #include "kemarictl/guard/plan.h"
+#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/schedule.h"
 #include "kemarictl/vm/vm_resource.h"
 
@@ -65,7 +66,13 @@ struct kmr_ctl_evidence {
 kmr_err kmr_ctl_evidence_gather(struct kmr_ctl_evidence *evidence);
 
 /* Returns the status of `vm`, which is empty if kemarid does not know it. */
-const struct kmr_info_pair *kmr_ctl_evidence_pair(
-    const struct kmr_ctl_evidence *evidence, const char *vm);
+static inline const struct kmr_info_pair *kmr_ctl_evidence_pair(
+    const struct kmr_ctl_evidence *evidence, const char *vm)
+{
+    const struct kmr_info_pair *pair =
+        KMR_INFO_FIND(evidence->cluster->status->pairs, name, vm);
+
+    return pair ? pair : kmr_ctl_pair_status_none();
+}
 
 #endif

@@ -2,8 +2,6 @@
 /* Lists the guard's rules, and applies them. See judge.h. */
 #include "kemarictl/guard/judge.h"
 
-#include "kemarictl/vm/task.h"
-
 static kmr_ctl_rule *const rules[] = {
     kmr_ctl_rule_nodes,      /* Each node that must take part is online. */
     kmr_ctl_rule_unique,     /* Names, UUIDs, disks and MACs stay unique. */
@@ -12,12 +10,6 @@ static kmr_ctl_rule *const rules[] = {
     kmr_ctl_rule_move,       /* A guest moves only to a side that is fit. */
     kmr_ctl_rule_data,       /* No data is given up without consent. */
 };
-
-void kmr_ctl_judge_remark(struct kmr_ctl_ruling *ruling,
-                          struct kmr_ctl_remark remark)
-{
-    KMR_CTL_APPEND_COPY(ruling->remarks, remark);
-}
 
 struct kmr_ctl_ruling kmr_ctl_judge(const struct kmr_ctl_evidence *evidence)
 {
