@@ -16,6 +16,7 @@ STALE = re.compile(r"on (the other nodes|node\d) are stale.*can be deleted")
 MOVED = re.compile(r"Disk (\w+) has moved. You can delete its old image")
 OPTION = re.compile(r"anyway, add (--from=\S+)")
 PCS = re.compile(r"pcs resource (enable|disable)")
+LIFT = re.compile(r"run: (pcs constraint delete [\w.-]*\w)")
 # These commands need an editor or a further argument, or change nothing.
 UNUSABLE = re.compile(r"kemarictl (edit|status|events|doctor|console|notify)"
                       r"|\b[A-Z]{3,}\b")
@@ -48,7 +49,8 @@ def in_output(step, result, world):
     steps = _commands(output, step.node)
     steps += [Step("".join(nodes), step.command)
               for nodes in ELSEWHERE.findall(output)]
-    steps += [Step(step.node, action) for action in PCS.findall(output)]
+    steps += [Step(step.node, command)
+              for command in PCS.findall(output) + LIFT.findall(output)]
     if (re.search("repeat (it|th)", output)
             or step.interruption and result.interrupted and result.status):
         steps.append(Step(step.node, step.command))

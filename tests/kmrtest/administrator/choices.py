@@ -280,6 +280,8 @@ class Chooser:
             yield 2, Step(node, "save-cib")
         elif disks_in(saved.definition) == disks_in(world.definition):
             yield 0.6, Step(node, "push-cib")
+        elif not pacemaker.must_be_noticed(saved, world):
+            yield 0.6, Step(node, "save-cib")
         elif world.protected:
             yield 1.5, Step(node, "push-definition")
 

@@ -5,7 +5,8 @@ import copy
 import re
 from xml.etree import ElementTree
 
-from kmrtest.administrator.world import DEFINITION, SERVICE, SERVICE_FILE
+from kmrtest.administrator.world import (DEFINITION, SERVICE, SERVICE_FILE,
+                                         disks_in)
 from kmrtest.lab import pair
 
 RESOURCE = f"""<primitive id='{SERVICE}' class='ocf' provider='pacemaker'
@@ -48,6 +49,23 @@ def can_return(saved, world):
     """Tells whether the CIB of `saved` has the VMs and the records of now."""
     return (saved.vm == world.vm and _others(saved) == _others(world)
             and world.definition and not world.operations)
+
+
+def _sources(world):
+    return {target: disk.path for target, disk
+            in disks_in(world.definition).items() if disk.writable}
+
+
+def must_be_noticed(saved, world):
+    """Tells whether the status has to object to the saved definition.
+
+    A guest can change a CD itself. After an edit that awaits a boot, a disk may
+    be missing on purpose.
+    """
+    old, new = _sources(saved), _sources(world)
+    if any(each["id"] == "definition-pending" for each in world.conditions):
+        return any(old[target] != new[target] for target in old.keys() & new)
+    return old != new
 
 
 def with_definition_of(saved, world):

@@ -21,7 +21,9 @@ from kmrtest.lab.ledger import BOOTED_ADDRESS, NODES, TIMEOUT_S
 from kmrtest.wait import wait_for
 
 ROOT = "root.qcow2"
-POLL_S = 0.8  # Each look costs the lab as much CPU time as a short command.
+POLL_S = 0.25  # A look takes about 40 ms of CPU time.
+# Pacemaker is idle for a moment between two transitions, and before the first.
+QUIET_S = 0.5
 # A VM that lacks a guest or a standby for so long will not get one by itself.
 STALL_S = 3
 OPEN = "(open)"
@@ -348,19 +350,24 @@ class World:
 
 def settled(places, previous=None):
     """Waits until nothing happens by itself any more, and returns the World."""
-    outline, since = previous and previous.outline(), 0
+    outline, progressed, active = previous and previous.outline(), 0, 0
 
     def look():
-        nonlocal outline, since
+        nonlocal outline, progressed, active
+        began = time.monotonic()
         world = World(places)
         if world.outline() != outline:
-            outline, since = world.outline(), time.monotonic()
+            outline = world.outline()
+            progressed = active = time.monotonic()
             return None
         if world.is_busy():
+            active = time.monotonic()
             # A standby that fails at once is tried again and again.
-            since = since if world.state == "syncing" else time.monotonic()
+            progressed = progressed if world.state == "syncing" else active
             return None
-        stalled = time.monotonic() - since > STALL_S
+        if began - active < QUIET_S:
+            return None
+        stalled = began - progressed > STALL_S
         return (stalled or world.is_as_configured()) and world
 
     return wait_for("the cluster to settle", look, TIMEOUT_S, POLL_S)
