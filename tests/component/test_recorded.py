@@ -8,6 +8,7 @@ import difflib
 import os
 import re
 import subprocess
+from itertools import takewhile
 from pathlib import Path
 from urllib.parse import unquote
 from xml.etree import ElementTree
@@ -59,6 +60,15 @@ def state():
               for path in images)]
 
 
+def count_loads():
+    """Counts the last command's runs of cibadmin --query before any change.
+
+    The nodes' tasks do not count. The entry in the history that precedes a
+    command's steps is a change.
+    """
+    return len(list(takewhile("query".__eq__, LOG.read_text().splitlines())))
+
+
 def record(command):
     """Runs a line of shell, and returns the lines that say what it did."""
     before = state()
@@ -81,25 +91,30 @@ def record(command):
             if not re.search(PROGRESS, line)]
 
 
-def replay(cluster, recording):
-    """Yields each instruction of a recording, with the lines of its result."""
+def replay(cluster, recording, loads):
+    """Yields each instruction of a recording, with the lines of its result.
+
+    `loads` gets the count_loads() of each command.
+    """
     for line in recording.splitlines():
         if line.startswith("given "):
             cluster.reset(*line.split()[1:])
             yield line, []
         elif line.startswith("$ "):
             yield line, record(line[2:])
+            loads[line] = max(count_loads(), loads.get(line, 0))
         elif line.startswith("#"):
             yield line, []
 
 
 @pytest.mark.parametrize("group", GROUPS)
 def test_commands_do_what_is_recorded(cluster, group):
-    differences = []
+    differences, loads = [], {}
     for path in sorted((RECORDED / group).glob("*.txt")):
         expected = path.read_text()
-        actual = "".join("\n".join([line, *result, ""]) + "\n" * bool(result)
-                         for line, result in replay(cluster, expected))[:-1]
+        actual = "".join(
+            "\n".join([line, *result, ""]) + "\n" * bool(result)
+            for line, result in replay(cluster, expected, loads))[:-1]
         name = path.relative_to(build.TOP)
         if os.environ.get("KEMARI_RECORD"):
             Path(build.REPOSITORY, name).write_text(actual)
@@ -107,6 +122,8 @@ def test_commands_do_what_is_recorded(cluster, group):
             differences += difflib.unified_diff(
                 expected.splitlines(), actual.splitlines(), str(name), "now",
                 lineterm="")
+    differences += [f"{count} loads of the CIB before the first change: {line}"
+                    for line, count in loads.items() if count > 1]
     if differences:
         pytest.fail("\n".join(differences), pytrace=False)
 
