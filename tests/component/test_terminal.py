@@ -18,6 +18,10 @@ STATUS = Path("/run/stub-status.json")
 CLONE = ("<pacemaker-result><resources><clone multi_state='true'>"
          "<resource id='vm1' resource_agent='ocf:kemari:vm'/>"
          "</clone></resources></pacemaker-result>")
+CIB = ("<cib><configuration><resources><clone id='vm1-clone'>"
+       "<primitive id='vm1' class='ocf' provider='kemari' type='vm'/>"
+       "<meta_attributes><nvpair name='promotable' value='true'/>"
+       "</meta_attributes></clone></resources></configuration></cib>")
 
 
 class Terminal:
@@ -49,6 +53,7 @@ class Terminal:
 @pytest.fixture
 def pacemaker(kemarid_stub, fake_command):
     fake_command("crm_mon", f'echo "{CLONE}"')
+    fake_command("cibadmin", f'echo "{CIB}"')
 
 
 def set_vm1(state, **members):

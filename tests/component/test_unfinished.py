@@ -260,11 +260,11 @@ def test_large_guest_gets_time_to_boot(state, cib, spawn):
         node="node1", quorate=True, nodes=["node1"], pairs=[],
         members=[dict(name="node1", corosync=True, responsive=True,
                       survey=dict(libvirt=True, memory_mib=512 << 10))])))
-    run("crm_simulate", "--xml-file", cib, "--save-output", cib, "--simulate",
-        "--quorum=true", "--node-up=node1")
     cib.write_text(cib.read_text().replace("16384", str(256 << 20)).replace(
         "</primitive>", "<operations><op id='op' name='promote' interval='0s' "
         "timeout='90s'/></operations></primitive>"))
+    run("crm_simulate", "--xml-file", cib, "--save-output", cib, "--simulate",
+        "--quorum=true", "--node-up=node1")
     spawn(program("kemarictl"), "start", "vm0")
     wait_for("the timeout", lambda: 'timeout="330s"' in cib.read_text(), 60)
 
