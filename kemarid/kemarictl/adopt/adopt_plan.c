@@ -416,10 +416,10 @@ kmr_err kmr_ctl_adopt_plan(struct kmr_ctl_operation *op,
     TRY(kmr_ctl_definition_validate(plan->definition));
     summarize(&planning);
     TRY(plan_resource(&planning));
-    puts("Checking the nodes");
-    TRY(check_hosts(&planning));
     op->occasion = KMR_CTL_OCCASION_ADOPT;
     op->shared = plan->definition->storage == KMR_CTL_STORAGE_SHARED;
+    puts("Checking the nodes");
+    TRY(check_hosts(&planning));
     op->question = "Adopt";
     if (transfer->running) {
         kmr_ctl_estimate_briefly(vm->name, transfer->replicated);

@@ -208,10 +208,6 @@ static kmr_err check_hosts(const struct kmr_ctl_operation *op)
     const struct kmr_ctl_vm *vm = &op->vm;
     const char **hosts = kmr_ctl_nodes_hosts(vm->cluster.config, vm->name);
 
-    if (!kmr_ctl_command_flag(op->args, "--force")) {
-        TRY(kmr_ctl_host_memory_check_typo(vm->definition, define->new));
-    }
-    TRY(kmr_ctl_host_memory_check(vm, define->new));
     TRY(check_file(define));
     TRY(kmr_ctl_references_check(hosts, define->new, vm->definition));
     return kmr_ctl_checksum_compare(hosts, define->new, define->edited);
@@ -227,16 +223,20 @@ kmr_err kmr_ctl_define_check(struct kmr_ctl_operation *op)
     TRY(complete(op));
     TRY(kmr_ctl_redefinition_check(vm, new));
     TRY(kmr_ctl_redefinition_plan(op, new, NULL));
-    TRY(check_hosts(op));
-    kmr_ctl_plan_summarize(&op->plan,
-                           "the definition of %s is %s, with %s disks.",
-                           vm->name, vm->definition ? "replaced" : "created",
-                           kmr_ctl_definition_storage_name(new->storage));
+    if (!kmr_ctl_command_flag(op->args, "--force")) {
+        TRY(kmr_ctl_host_memory_check_typo(vm->definition, new));
+    }
+    TRY(kmr_ctl_host_memory_check(vm, new));
     /* A change of the XML must stay possible, whatever the cluster lacks. */
     if (!vm->definition || vm->definition->storage != new->storage) {
         op->occasion = KMR_CTL_OCCASION_DEFINE;
     }
     op->shared = new->storage == KMR_CTL_STORAGE_SHARED;
+    TRY(check_hosts(op));
+    kmr_ctl_plan_summarize(&op->plan,
+                           "the definition of %s is %s, with %s disks.",
+                           vm->name, vm->definition ? "replaced" : "created",
+                           kmr_ctl_definition_storage_name(new->storage));
     if (define->input.installs) {
         kmr_ctl_plan_note(&op->plan,
                           "The guest boots from its installation "

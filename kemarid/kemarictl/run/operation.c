@@ -256,8 +256,18 @@ static int exit_status(int err)
 
 static kmr_err make_plan(struct kmr_ctl_operation *op)
 {
+    g_autofree char *error = NULL;
+
     TRY(prepare(op));
-    TRY(call(op->args->command->check, op));
+    int err = CATCH(&error, call(op->args->command->check, op));
+
+    /* An unmet precondition explains, for example, why a host did not reply. */
+    if (err && op->occasion) {
+        TRY(check_preconditions(op));
+    }
+    if (err) {
+        return kmr_ctl_fail(err, "%s", error);
+    }
     TRY(check_node(op));
     return check_preconditions(op);
 }

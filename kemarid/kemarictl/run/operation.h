@@ -48,7 +48,10 @@ struct kmr_ctl_operation {
 
     /* `check` may set these. */
     struct kmr_ctl_plan plan;
-    /* The preconditions to require. A BOOT or a RESTART implies its own. */
+    /*
+     * The preconditions to require. A BOOT or a RESTART implies its own. If
+     * `check` sets this and then fails, an unmet one replaces its error.
+     */
     enum kmr_ctl_occasion occasion;
     bool shared; /* For those, the disks are shared, whatever is defined. */
     /* With this verb, "VERB VM now?" on a terminal can give any consent. */
