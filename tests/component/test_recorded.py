@@ -33,6 +33,9 @@ VARYING = [(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d)?(\.\d+)?Z?", "TIME"),
            (r"\d+ min ago +[\d.]+ MiB", "AGE SIZE"),
            (r"\b(process|pid) \d+", r"\1 PID")]
 PROGRESS = r"\d+% of "  # How often this appears depends on the load.
+# The doctor confirms that an unfinished operation has not just ended. A site
+# stops a superseded guest before it waits for the lock.
+LOADS_AGAIN = r"\$ kemarictl (doctor|site sync) "
 
 
 @pytest.fixture
@@ -123,7 +126,8 @@ def test_commands_do_what_is_recorded(cluster, group):
                 expected.splitlines(), actual.splitlines(), str(name), "now",
                 lineterm="")
     differences += [f"{count} loads of the CIB before the first change: {line}"
-                    for line, count in loads.items() if count > 1]
+                    for line, count in loads.items()
+                    if count > (2 if re.match(LOADS_AGAIN, line) else 1)]
     if differences:
         pytest.fail("\n".join(differences), pytrace=False)
 

@@ -15,10 +15,10 @@ struct edit {
     bool keeps_draft;             /* It has the user's unsaved work. */
 };
 
-static kmr_err load(struct kmr_ctl_cluster *cluster, const char *vm,
-                    struct kmr_ctl_definition **ret_definition)
+static kmr_err get_definition(struct kmr_ctl_cluster *cluster, const char *vm,
+                              struct kmr_ctl_definition **ret_definition)
 {
-    TRY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CONFIG));
+    TRY(kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_CONFIG));
     return kmr_ctl_definition_get(cluster->config, vm, ret_definition);
 }
 
@@ -66,7 +66,9 @@ static kmr_err parse(struct kmr_ctl_operation *op)
     struct kmr_ctl_define *define = &edit->define;
     g_autofree char *xml = NULL;
 
-    if (load(&op->vm.cluster, op->vm.name, &define->edited) != 0 ||
+    /* The runner needs these parts, and keeps them unless the CIB changes. */
+    QUIETLY(kmr_ctl_cluster_load(&op->vm.cluster, KMR_CTL_CLUSTER_PACEMAKER));
+    if (get_definition(&op->vm.cluster, op->vm.name, &define->edited) != 0 ||
         (define->edited->file &&
          kmr_ctl_definition_validate(define->edited) != 0)) {
         return -EIO; /* Neither is a usage error. */
@@ -133,7 +135,8 @@ static kmr_err dump(const char *vm)
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
 
-    TRY(load(&cluster, vm, &definition));
+    TRY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
+    TRY(get_definition(&cluster, vm, &definition));
     if (fputs(definition->xml, stdout) == EOF || fflush(stdout) != 0) {
         return kmr_ctl_error_file("write", "the XML", -errno);
     }

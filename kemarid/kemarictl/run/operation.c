@@ -53,7 +53,7 @@ kmr_err kmr_ctl_operation_lock(struct kmr_ctl_operation *op)
     struct kmr_ctl_unfinished *unfinished = &op->vm.unfinished;
 
     TRY(take_lock(op, op->vm.name));
-    TRY(kmr_ctl_vm_load(&op->vm));
+    TRY(kmr_ctl_vm_update(&op->vm));
     unfinished->running &= !op->lock;
     if (unfinished->running ||
         unfinished->kind & ~(command->finishes | command->tolerates)) {

@@ -177,6 +177,18 @@ kmr_err kmr_ctl_vm_load(struct kmr_ctl_vm *vm)
     return kmr_ctl_cluster_require(&next, KMR_CTL_CLUSTER_ALL);
 }
 
+kmr_err kmr_ctl_vm_update(struct kmr_ctl_vm *vm)
+{
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster next = {
+        .timeout_ms = vm->cluster.timeout_ms
+    };
+
+    kmr_ctl_cluster_share(&next, &vm->cluster);
+    QUIETLY(kmr_ctl_cluster_update(&next, KMR_CTL_CLUSTER_ALL));
+    TRY(kmr_ctl_vm_view(vm, &next));
+    return kmr_ctl_cluster_require(&next, KMR_CTL_CLUSTER_ALL);
+}
+
 kmr_err kmr_ctl_vm_update_resource(struct kmr_ctl_vm *vm)
 {
     TRY(load(vm, KMR_CTL_CLUSTER_PACEMAKER));

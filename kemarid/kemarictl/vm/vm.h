@@ -68,6 +68,9 @@ kmr_err kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm);
 /* Updates the whole view. Its former `definition` is freed. */
 kmr_err kmr_ctl_vm_load(struct kmr_ctl_vm *vm);
 
+/* Does the same, but keeps Pacemaker's parts if the CIB is unchanged. */
+kmr_err kmr_ctl_vm_update(struct kmr_ctl_vm *vm);
+
 /* Sets the whole view from `cluster`, which it then shares. */
 kmr_err kmr_ctl_vm_view(struct kmr_ctl_vm *vm,
                         const struct kmr_ctl_cluster *cluster);
