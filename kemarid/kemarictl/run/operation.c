@@ -95,9 +95,7 @@ static kmr_err call(kmr_ctl_phase *phase, struct kmr_ctl_operation *op)
 
 static kmr_err check_node(struct kmr_ctl_operation *op)
 {
-    return op->needs_node ? kmr_ctl_drained_check(&op->vm.cluster, op->vm.name,
-                                                  op->vm.node)
-                          : 0;
+    return op->needs_node ? kmr_ctl_drained_check(op->vm.name, op->vm.node) : 0;
 }
 
 static enum kmr_ctl_occasion occasion_of(const struct kmr_ctl_operation *op)

@@ -52,9 +52,10 @@ bool kmr_ctl_drained_is_canceled(const char *node)
     return kmr_ctl_lock_is_held(kmr_ctl_text(CANCEL_NAME, node), "");
 }
 
-kmr_err kmr_ctl_drained_check(struct kmr_ctl_cluster *cluster, const char *vm,
-                              const char *node)
+kmr_err kmr_ctl_drained_check(const char *vm, const char *node)
 {
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster now = {};
+
     if (kmr_ctl_drained_is_announced(node)) {
         return kmr_ctl_fail(
             -EBUSY,
@@ -63,8 +64,8 @@ kmr_err kmr_ctl_drained_check(struct kmr_ctl_cluster *cluster, const char *vm,
             vm, node, node);
     }
     /* A drain that has just ended has left the node in standby mode. */
-    QUIETLY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_MON));
-    if (kmr_xml_prop_is(kmr_ctl_pacemaker_node(cluster, node), "standby",
+    QUIETLY(kmr_ctl_cluster_load(&now, KMR_CTL_CLUSTER_MON));
+    if (kmr_xml_prop_is(kmr_ctl_pacemaker_node(&now, node), "standby",
                         "true")) {
         return kmr_ctl_fail(
             -EBUSY,

@@ -27,7 +27,6 @@ kmr_err kmr_ctl_drained_cancel(const char *node);
 bool kmr_ctl_drained_is_canceled(const char *node);
 
 /* Fails if `node` is being drained, or is in Pacemaker's standby mode. */
-kmr_err kmr_ctl_drained_check(struct kmr_ctl_cluster *cluster, const char *vm,
-                              const char *node);
+kmr_err kmr_ctl_drained_check(const char *vm, const char *node);
 
 #endif
