@@ -319,11 +319,10 @@ static void add_ways_back(GPtrArray *pool, const struct kmr_vm *vm,
     KMR_INFO_EACH(image, info->images) {
         if (entry->replica->change == KMR_REPLICA_REDEFINED &&
             strcmp(image->finding, "redefined") == 0) {
-            add_choice(
-                pool, info,
-                "to use it, give disk %s the source %s again: "
-                "kemarictl edit %s",
-                image->disk, image->replica_path, vm->pair.vm);
+            add_choice(pool, info,
+                       "to use it, give disk %s the source %s again: "
+                       "kemarictl edit %s",
+                       image->disk, image->replica_path, vm->pair.vm);
         } else if (strcmp(image->finding, "other") == 0 &&
                    *image->replica_path) {
             add_choice(
