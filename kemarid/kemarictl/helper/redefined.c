@@ -98,14 +98,23 @@ static struct kmr_info_redefined_disk **compare_disks(
     return disks;
 }
 
-static bool lacks_device(const struct kmr_ctl_domain *live,
-                         const struct kmr_ctl_domain *defined)
+/* A disk that is read-only in only one of the two is not the same disk. */
+static bool lacks_disk(const struct kmr_ctl_domain *domain,
+                       const struct kmr_ctl_domain *other)
 {
-    KMR_CTL_EACH_DISK(disk, defined) {
-        if (!disk->is_tpm && !kmr_ctl_domain_disk(live, disk->target)) {
+    KMR_CTL_EACH_DISK(disk, other) {
+        auto own = kmr_ctl_domain_disk(domain, disk->target);
+
+        if (!disk->is_tpm && (!own || own->writable != disk->writable)) {
             return true;
         }
     }
+    return false;
+}
+
+static bool lacks_nic(const struct kmr_ctl_domain *live,
+                      const struct kmr_ctl_domain *defined)
+{
     for (char **mac = defined->macs; *mac; mac++) {
         if (!g_strv_contains((const char *const *)live->macs, *mac)) {
             return true;
@@ -124,7 +133,8 @@ static bool differs_otherwise(const struct kmr_ctl_domain *live,
             (defined->memory_bytes + MIB - 1) / MIB;
 
     return other_memory || live->vcpus != defined->vcpus ||
-           lacks_device(live, defined) ||
+           lacks_disk(live, defined) || lacks_disk(defined, live) ||
+           lacks_nic(live, defined) ||
            kmr_info_count(kmr_ctl_xml_all(live->root, "devices/interface")) !=
                kmr_info_count(
                    kmr_ctl_xml_all(defined->root, "devices/interface"));

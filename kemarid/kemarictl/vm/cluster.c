@@ -461,6 +461,24 @@ kmr_err kmr_ctl_cluster_apply(const char *patch)
     return 0;
 }
 
+/* Two commands that both add target-role would give one ID to two elements. */
+static kmr_err apply_to(const struct kmr_ctl_cluster *cluster,
+                        const char *patch)
+{
+    g_autofree char *reason = NULL;
+    int err = CATCH(&reason, kmr_ctl_cluster_apply(patch));
+    const xmlNode *live;
+
+    if (err == -EIO && QUIETLY(query_root(&live)) == 0 &&
+        !g_str_equal(version_of(live), version_of(cluster->cib))) {
+        return kmr_ctl_fail(-ERESTART,
+                            "the CIB has changed meanwhile, so repeat the "
+                            "command (%s)",
+                            reason);
+    }
+    return err ? kmr_ctl_fail(err, "%s", reason) : 0;
+}
+
 kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster, xmlNode *config)
 {
     const char *patch;
@@ -469,7 +487,7 @@ kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster, xmlNode *config)
     if (!*patch) {
         return 0;
     }
-    TRY(kmr_ctl_cluster_apply(patch));
+    TRY(apply_to(cluster, patch));
     g_free(config->doc->_private);
     config->doc->_private = dump(config);
     return kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_CIB);

@@ -11,6 +11,7 @@
  * ACLs apply.
  */
 
+#include <errno.h>
 #include <stdint.h>
 
 #include <libxml/tree.h>
@@ -89,7 +90,8 @@ kmr_err kmr_ctl_cluster_edit(const struct kmr_ctl_cluster *cluster,
 /*
  * Applies what has changed in that copy since it was made or last committed, in
  * one step, and loads the CIB again. Other changes of the CIB are kept. This is
- * refused without quorum, where the change could be lost or undo another.
+ * refused without quorum, where the change could be lost or undo another. It
+ * fails with -ERESTART if it collides with a change since the last load.
  */
 kmr_err kmr_ctl_cluster_commit(struct kmr_ctl_cluster *cluster,
                                xmlNode *config);
@@ -105,17 +107,25 @@ kmr_err kmr_ctl_cluster_apply(const char *patch);
 
 /*
  * Changes the present CIB by `edit`, which gets a copy of the configuration and
- * the further arguments. This serves a step that was not planned in advance.
+ * the further arguments. This serves a step that was not planned in advance. If
+ * the edit collides with another change, it is made again on top of that.
  */
-#define KMR_CTL_CLUSTER_CHANGE(cluster, edit, ...)                         \
-    ({                                                                     \
-        xmlNode *config_;                                                  \
-        int err_ = kmr_ctl_cluster_begin(cluster, &config_);               \
-                                                                           \
-        if (!err_) {                                                       \
-            err_ = edit(config_, __VA_ARGS__);                             \
-        }                                                                  \
-        (kmr_err)(err_ ? err_ : kmr_ctl_cluster_commit(cluster, config_)); \
+#define KMR_CTL_CLUSTER_CHANGE(cluster, edit, ...)                     \
+    ({                                                                 \
+        int err_ = -ERESTART;                                          \
+                                                                       \
+        for (int left_ = 5; err_ == -ERESTART && left_ > 0; left_--) { \
+            xmlNode *config_;                                          \
+                                                                       \
+            err_ = kmr_ctl_cluster_begin(cluster, &config_);           \
+            if (!err_) {                                               \
+                err_ = edit(config_, __VA_ARGS__);                     \
+            }                                                          \
+            if (!err_) {                                               \
+                err_ = kmr_ctl_cluster_commit(cluster, config_);       \
+            }                                                          \
+        }                                                              \
+        (kmr_err) err_;                                                \
     })
 
 /* Like kmr_ctl_cluster_edit(), but first loads the CIB if it has changed. */
