@@ -21,6 +21,7 @@ RESOURCE = """<clone id='{0}-clone'>
 <op id='{0}-2' name='monitor' interval='11s'/>
 </operations></primitive></clone>"""
 NOTICE_S = 90
+OBJECTIONS = ("disk-redefined", "definition-changed")
 
 
 def confirm_lost(places, node):
@@ -86,16 +87,16 @@ class Chores:
 
     def push_definition(self):
         """Pushes a definition with former disks, until the status objects."""
-        def conditions():
-            return {each["id"] for each in World(self.places).conditions}
+        def objects():
+            return any(each["id"] in OBJECTIONS
+                       for each in World(self.places).conditions)
 
-        known = conditions()
         self._push(with_definition_of(self.session.saved, self.world))
         wait_for("the status to show that the definition has other disks",
-                 lambda: conditions() - known, NOTICE_S, 1)
+                 objects, NOTICE_S, 1)
         self._push(self.world.cib)
         wait_for("the status to accept the present definition",
-                 lambda: conditions() <= known, NOTICE_S, 1)
+                 lambda: not objects(), NOTICE_S, 1)
 
     def twins(self, common, other_node):
         return twins.race(self.places, common, self.node, other_node)

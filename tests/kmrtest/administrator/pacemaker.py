@@ -5,6 +5,7 @@ import copy
 import re
 from xml.etree import ElementTree
 
+from kmrtest.administrator.effects import is_resized
 from kmrtest.administrator.world import (DEFINITION, SERVICE, SERVICE_FILE,
                                          disks_in)
 from kmrtest.lab import pair
@@ -63,9 +64,10 @@ def must_be_noticed(saved, world):
     be missing on purpose.
     """
     old, new = _sources(saved), _sources(world)
-    if any(each["id"] == "definition-pending" for each in world.conditions):
+    if world.cib.find(".//nvpair[@name='kemari-booted']") is not None:
         return any(old[target] != new[target] for target in old.keys() & new)
-    return old != new
+    # After the push of another size, the status objects anyway.
+    return old != new and not is_resized(world)
 
 
 def with_definition_of(saved, world):

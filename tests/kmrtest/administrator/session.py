@@ -105,8 +105,9 @@ class Session:
                 self.tally.pairs[self.last_command, step.kind] += 1
             self.last_command = step.kind
 
-    def observe(self):
-        self.world = settled(self.places, self.world)
+    def observe(self, interrupted=False):
+        # A task that an interrupted command has just sent has yet to show.
+        self.world = settled(self.places, None if interrupted else self.world)
         self.last_home = self.world.guest or self.last_home
         if self.world.guest or self.world.plain:
             self.has_history = not self.world.plain
@@ -148,7 +149,7 @@ class Session:
             chores.confirm_lost(self.places, step.node)
         if step.name == "recover":
             self.follow_recovery(step, before, result)
-        self.observe()
+        self.observe(result.interrupted)
         self.backups.follow(step, before, resumes, preview, result)
         if removal:
             removal.follow(result)

@@ -67,7 +67,7 @@ def vm_id(name):
 def read(path):
     """Returns a file's text, or "" if it is missing."""
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-        return Path(path).read_text()
+        return Path(path).read_text(errors="replace")
     return ""
 
 
@@ -75,6 +75,12 @@ def _inode(path):
     with contextlib.suppress(FileNotFoundError):
         return path.stat().st_ino
     return None
+
+
+def _backup_runs():
+    """A backup on another node goes on after its command was interrupted."""
+    return any(read(f"/proc/{pid}/cmdline").startswith("kemarictl\0backup\0")
+               for pid in os.listdir("/proc") if pid.isdigit())
 
 
 class Places:
@@ -335,6 +341,7 @@ class World:
                 or self.spare.get("state", "following") != "following"
                 or sorted(self.status["nodes"]) != self.nodes
                 or leader not in self.nodes
+                or _backup_runs()
                 or self.awaits_monitor()
                 or "S_IDLE" not in pair.output(leader, f"crmadmin -S {leader}"))
 
