@@ -2,6 +2,7 @@
 """Takes steps on one VM, keeps the model, and checks the invariants."""
 
 import functools
+import math
 import re
 import string
 import time
@@ -18,8 +19,13 @@ from kmrtest.administrator.world import (RECOVERED, Places, World, disks_in,
                                          image_at, settled, vm_id)
 from kmrtest.lab import cluster, pair
 from kmrtest.lab.ledger import NODES
+from kmrtest.wait import wait_for
 
 NEEDS_CONSENT = 2  # This is the exit status of a preview without CONSENT.
+# These steps change files behind Kemari's back. A command looks at them itself,
+# but the status has only the hosts' survey, which is repeated every 20 s.
+TAMPERING = ("damage", "delete-images", "empty-image", "move-aside")
+SURVEY_S = 25
 
 
 @functools.cache
@@ -45,6 +51,7 @@ class Session:
         # The replicas' histories tell which is current, whatever the origin.
         self.has_history = True
         self.saved = None  # The administrator has kept this World's CIB.
+        self.tampered_at = -math.inf
         pacemaker.create_service()
         neighbor = setup.create_neighbor(self.places)
         pair.on("node1", "kemarictl", "define", "--disks=replicated",
@@ -72,7 +79,7 @@ class Session:
         for directory in re.findall(r"/\S*/step\d+", step.command):
             for node in self.world.nodes:
                 pair.on(node, "mkdir", "-p", directory)
-        before = self.world.fingerprint()
+        before, began = self.world.fingerprint(), time.monotonic()
         is_advised = not step.rival and advice.is_in_status(step, self.world)
         result = self.command(step) if step.is_kemarictl else self.chore(step)
         changed = self.world.changes_since(before)
@@ -82,8 +89,8 @@ class Session:
         print(f"  {outcome}; {self.world.state}, with the guest on "
               f"{self.world.guest} {self.world.pair.get('reason', '')}")
         self.count(step, outcome)
-        assert not (is_advised and outcome == "refused"), \
-            f"bad advice: the status has advised `{step.command}`"
+        if is_advised and outcome == "refused":
+            self.check_withdrawn(step, began)
         self.check()
         if changed:
             self.refused.clear()
@@ -132,6 +139,8 @@ class Session:
         before = self.world
         self.has_history &= step.name != "install"
         result = method(*step.words[1:]) or terminal.Result()
+        if step.name in TAMPERING:
+            self.tampered_at = time.monotonic()
         self.observe()
         if step.name == "guest-shutdown":
             effects.check_guest_shutdown(before, self.world)
@@ -270,6 +279,15 @@ class Session:
                                for image in before.writable])
 
     # The invariants
+
+    def check_withdrawn(self, step, advised_at):
+        """The status has advised a refused step. It must not have known yet."""
+        assert advised_at < self.tampered_at + SURVEY_S, \
+            f"bad advice: the status has advised `{step.command}`"
+        wait_for(f"the status to withdraw its bad advice, `{step.command}`",
+                 lambda: not advice.is_in_status(step, World(self.places)),
+                 2 * SURVEY_S, 1)
+        self.observe()
 
     def check_unchanged(self, what, before):
         changes = self.world.changes_since(before)

@@ -211,8 +211,9 @@ class World:
 
     @functools.cached_property
     def _full_status(self):
+        # Only the status of one VM asks the scheduler about all its advice.
         done = cluster.in_node(self.nodes[0], "kemarictl", "status", "--full",
-                               "--output-as=json")
+                               "--output-as=json", *[self.vm] * bool(self.pair))
         return json.loads(done.stdout or "{}")
 
     @property
