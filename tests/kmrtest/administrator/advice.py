@@ -22,6 +22,8 @@ UNUSABLE = re.compile(r"kemarictl (edit|status|events|doctor|console|notify)"
                       r"|\b[A-Z]{3,}\b")
 # The status may also advise these commands of pcs.
 PCS_LINE = re.compile(r"pcs (constraint|node|property|resource (?!delete))")
+# With these words, the status asks for something else before its command.
+LATER = re.compile(r"\bthen\b|, and run\b")
 REPAIRS = ("move-aside", "empty-image")
 DESTRUCTIVE = ("discard", "force-boot", "force-quorum", "restore",
                "site promote", "undefine --remove-all-storage")
@@ -69,22 +71,30 @@ def in_output(step, result, world):
     return steps
 
 
-def in_status(world):
-    """Returns the steps that the status suggests."""
+def _in_status(world):
+    """Returns (step, text) for each command that the status suggests."""
+    first = world.nodes[0]
     if world.operations:
-        return [_step(each["node"] or world.nodes[0], each[way])
+        return [(_step(each["node"] or first, each[way]), "")
                 for each in world.operations for way in ("finish", "undo")
                 if each.get(way)]
     if not world.has_resource:  # Only JSON and --all still show the VM.
         return []
-    texts = [choice for each in world.replicas for choice in each["choices"]]
-    return _commands("\n".join(texts), world.nodes[0]) + [
-        _step(each["command_node"] or world.nodes[0], each["command"])
+    return [(step, text) for text in world.choices
+            for step in _commands(text, first)] + [
+        (_step(each["command_node"] or first, each["command"]), each["action"])
         for each in world.conditions
         if (each["command"].startswith("kemarictl")
             or PCS_LINE.match(each["command"]))
         and not UNUSABLE.search(each["command"])]
 
 
+def in_status(world):
+    """Returns the steps that the status suggests."""
+    return [step for step, _ in _in_status(world)]
+
+
 def is_in_status(step, world):
-    return Step(step.node, step.command) in in_status(world)
+    """Tells whether the status suggests a step as the next thing to do."""
+    return any(each == Step(step.node, step.command) and not LATER.search(text)
+               for each, text in _in_status(world))

@@ -90,7 +90,7 @@ class Session:
               f"{self.world.guest} {self.world.pair.get('reason', '')}")
         self.count(step, outcome)
         if is_advised and outcome == "refused":
-            self.check_withdrawn(step, began)
+            self.check_withdrawn(step, began, result.output)
         self.check()
         if changed:
             self.refused.clear()
@@ -280,8 +280,11 @@ class Session:
 
     # The invariants
 
-    def check_withdrawn(self, step, advised_at):
+    def check_withdrawn(self, step, advised_at, refusal):
         """The status has advised a refused step. It must not have known yet."""
+        if self.unfinished and any(node in refusal for node in NODES
+                                   if node not in self.world.nodes):
+            return  # The operation's record says what to do when that is back.
         assert advised_at < self.tampered_at + SURVEY_S, \
             f"bad advice: the status has advised `{step.command}`"
         wait_for(f"the status to withdraw its bad advice, `{step.command}`",

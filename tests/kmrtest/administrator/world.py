@@ -226,6 +226,15 @@ class World:
         return [each for each in self._full_status.get("diagnosis", [])
                 if each["vm"] == self.vm]
 
+    @property
+    def choices(self):
+        """Lists the advice for each replica, as the guard has left it."""
+        return [choice for each in self._full_status.get("pairs", [])
+                if each["name"] == self.vm
+                for replica in (each.get("replicated_disks")
+                                or {}).get("replicas", [])
+                for choice in replica["choices"]]
+
     def _domain_file(self, directory):
         """Returns libvirt's file of the VM in a directory, or None."""
         return next((path for path in directory.glob("*.xml")
