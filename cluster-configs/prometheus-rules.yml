@@ -17,7 +17,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.vm }} is down, or its output is blocked"
+          summary: "{{ $labels.vm }} is down, its output is blocked, or a disk is about to be lost"
           description: "For details, run on a cluster node: kemarictl status {{ $labels.vm }}"
 
       # KemariVmDown is blind while no node has quorum.

@@ -194,7 +194,7 @@ tests:
               severity: critical
               vm: vm0
             exp_annotations:
-              summary: "vm0 is down, or its output is blocked"
+              summary: "vm0 is down, its output is blocked, or a disk is about to be lost"
               description: "For details, run on a cluster node: kemarictl status vm0"
 
   - name: a VM that is down, a kemarid that is gone, a host that fails
@@ -218,7 +218,7 @@ tests:
               severity: critical
               vm: vm0
             exp_annotations:
-              summary: "vm0 is down, or its output is blocked"
+              summary: "vm0 is down, its output is blocked, or a disk is about to be lost"
               description: "For details, run on a cluster node: kemarictl status vm0"
       - eval_time: 3m
         alertname: KemariNoDaemon
