@@ -2,6 +2,8 @@
 /* Expands the table of info_fields.h to the reader and writer of the status. */
 #include "common/info.h"
 
+#include <stdlib.h>
+
 #include "common/info_type.h"
 
 /* ---- Lists ---- */
@@ -45,6 +47,24 @@ void *kmr_info_append(GPtrArray *pool, void *list, const void *item)
     items[count] = item;
     items[count + 1] = NULL;
     return items;
+}
+
+static int compare_texts(const void *a, const void *b, void *data)
+{
+    const char *const *first = a, *const *second = b;
+    const size_t *offset = data;
+    const void *first_text = *first + *offset, *second_text = *second + *offset;
+
+    return strverscmp(*(const char *const *)first_text,
+                      *(const char *const *)second_text);
+}
+
+void kmr_info_sort(void *list, size_t offset)
+{
+    if (list) {
+        qsort_r(list, kmr_info_count(list), sizeof(void *), compare_texts,
+                &offset);
+    }
 }
 
 const char **kmr_info_read_texts(GPtrArray *pool, const json_t *json)

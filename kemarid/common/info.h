@@ -14,6 +14,7 @@
  * or has to outlive it.
  */
 
+#include <stddef.h>
 #include <string.h>
 
 #include <glib.h>
@@ -104,6 +105,11 @@ void *kmr_info_append(GPtrArray *pool, void *list, const void *item);
     KMR_INFO_APPEND(pool, list,                       \
                     (typeof(&(object)))kmr_info_keep( \
                         pool, g_memdup2(&(object), sizeof(object))))
+
+/* Sorts the objects of `list` by their text `name`: node2 precedes node10. */
+#define KMR_INFO_SORT(list, name) \
+    kmr_info_sort(list, offsetof(typeof(**(list)), name))
+void kmr_info_sort(void *list, size_t offset);
 
 /* Declares the pointer `item`, and loops over `list`. */
 #define KMR_INFO_EACH(item, list)                      \

@@ -16,12 +16,27 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/task.h"
 
-/* These are the parts of kemarid's reply to `health` that the checks need. */
-#define KMR_CTL_HARDWARE(X, OPTIONAL) \
-    X(node, TEXT)                     \
-    X(health, TEXT)                   \
-    X(reason, TEXT)                   \
-    X(watched, TEXT)                  \
+/* These are the parts of kemarid's reply to `health` that kemarictl reads. */
+#define KMR_CTL_ERROR_SOURCE(X, OPTIONAL) \
+    X(name, TEXT)                         \
+    X(state, TEXT)
+KMR_INFO_TYPE(error_source, KMR_CTL_ERROR_SOURCE);
+#define KMR_CTL_ERROR_REPORT(X, OPTIONAL) \
+    X(time, TEXT)                         \
+    X(verdict, TEXT)                      \
+    X(scope, TEXT)                        \
+    X(reason, TEXT)                       \
+    X(health, TEXT)
+KMR_INFO_TYPE(error_report, KMR_CTL_ERROR_REPORT);
+#define KMR_CTL_HARDWARE(X, OPTIONAL)                                        \
+    X(node, TEXT)                                                            \
+    X(health, TEXT)                                                          \
+    X(reason, TEXT)                                                          \
+    X(watched, TEXT) /* whether kemari-mced monitors the node, or why not */ \
+    X(sources, LIST(error_source))                                           \
+    X(lost, INT)                                                             \
+    X(memory_failures, INT)                                                  \
+    X(last, LIST(error_report))                                              \
     X(replication_address, TEXT)
 KMR_INFO_TYPE(hardware, KMR_CTL_HARDWARE);
 #define KMR_CTL_HEALTH(X, OPTIONAL) \

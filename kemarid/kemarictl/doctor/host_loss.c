@@ -8,9 +8,9 @@
 
 #include <glib.h>
 
-#include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/task.h"
 
 /* The worst effect comes first. */
 enum effect {
@@ -42,10 +42,11 @@ static const struct {
 
 static enum effect delay_of_fencing(const struct kmr_ctl_host_loss *loss)
 {
-    return loss->quorum == KMR_CTL_QUORUM_LOST ||
-                   kmr_ctl_pacemaker_lacks_fencing(loss->cluster)
-               ? WAITS
-               : WAITS_FOR_FENCING;
+    if (loss->quorum == KMR_CTL_QUORUM_LOST ||
+        kmr_ctl_pacemaker_lacks_fencing(loss->cluster)) {
+        return WAITS;
+    }
+    return WAITS_FOR_FENCING;
 }
 
 /*
@@ -79,19 +80,14 @@ static bool can_boot_elsewhere(const struct kmr_ctl_host_loss *loss,
                                const struct kmr_info_pair *pair)
 {
     const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
-    const json_t *host;
-    size_t i;
 
-    json_array_foreach(loss->hosts, i, host) {
+    KMR_INFO_EACH(host, loss->hosts) {
         bool has_data =
-            !disks->present ||
-            kmr_info_contains(disks->current, kmr_ctl_json_str(host, "name"));
+            !disks->present || kmr_info_contains(disks->current, host->name);
 
-        if (has_data && !kmr_ctl_json_is(host, "name", loss->node) &&
-            kmr_ctl_json_is(host, "state", "online") &&
-            !kmr_ctl_pacemaker_is_down(loss->cluster,
-                                       kmr_ctl_json_str(host, "name")) &&
-            !kmr_ctl_json_bool(host, "vote_only")) {
+        if (has_data && !g_str_equal(host->name, loss->node) &&
+            g_str_equal(host->state, "online") && !host->vote_only &&
+            !kmr_ctl_pacemaker_is_down(loss->cluster, host->name)) {
             return true;
         }
     }
@@ -104,10 +100,11 @@ static enum effect lose_primary(const struct kmr_ctl_host_loss *loss,
     enum effect delay = delay_of_vote(loss, pair);
 
     if (!kmr_ctl_pair_status_is(pair, "protected")) {
-        return delay != WAITS && loss->quorum != KMR_CTL_QUORUM_LOST &&
-                       can_boot_elsewhere(loss, pair)
-                   ? REBOOTS
-                   : DOWN;
+        if (delay != WAITS && loss->quorum != KMR_CTL_QUORUM_LOST &&
+            can_boot_elsewhere(loss, pair)) {
+            return REBOOTS;
+        }
+        return DOWN;
     }
     /* Only fencing keeps the old primary from writing to shared disks (R6). */
     if (!pair->replicated_disks.present && !pair->reserved) {
@@ -162,43 +159,43 @@ bool kmr_ctl_host_loss_defeats(const struct kmr_ctl_host_loss *loss,
            effect_on(loss, pair) <= WAITS;
 }
 
-json_t *kmr_ctl_host_loss_predict(const struct kmr_ctl_host_loss *loss)
+struct kmr_info_loss kmr_ctl_host_loss_predict(
+    const struct kmr_ctl_host_loss *loss)
 {
     bool loses_quorum = loss->quorum == KMR_CTL_QUORUM_LOST ||
                         loss->quorum == KMR_CTL_QUORUM_FATAL;
     g_autoptr(GString) text =
         g_string_new(loses_quorum ? "quorum would be lost" : "");
-    json_t *vms = json_array();
+    struct kmr_info_loss result = { .present = true };
     unsigned counts[NONE] = { 0 };
     /* A loss of quorum is at least a warning. */
     enum effect worst = loses_quorum ? WAITS_FOR_FENCING : NONE;
-    size_t i;
 
     KMR_INFO_EACH(pair, loss->cluster->status->pairs) {
         enum effect effect = effect_on(loss, pair);
 
         if (effect != NONE) {
-            json_auto_t *vm = json_pack("{s:s, s:s}", "name", pair->name,
-                                        "effect", effects[effect].name);
+            struct kmr_info_affected_vm vm = { .name = pair->name,
+                                               .effect = effects[effect].name };
 
-            kmr_ctl_json_insert_by_name(vms, vm);
+            KMR_CTL_APPEND_COPY(result.vms, vm);
             counts[effect]++;
             worst = MIN(worst, effect);
         }
     }
-    for (i = 0; i < NONE; i++) {
+    for (size_t i = 0; i < NONE; i++) {
         if (counts[i] > 0) {
             g_string_append_printf(text, "%s%u VM%s %s", text->len ? "; " : "",
                                    counts[i], counts[i] == 1 ? "" : "s",
                                    effects[i].text);
         }
     }
-    return json_pack("{s:s, s:o, s:s, s:o}", "verdict",
-                     kmr_ctl_pair_status_verdict_text(effects[worst].verdict),
-                     "quorate",
-                     loss->quorum == KMR_CTL_QUORUM_UNKNOWN
-                         ? json_null()
-                         : json_boolean(!loses_quorum),
-                     "text", text->len ? text->str : "no VM would be affected",
-                     "vms", vms);
+    KMR_INFO_SORT(result.vms, name);
+    result.verdict = kmr_ctl_pair_status_verdict_text(effects[worst].verdict);
+    result.text =
+        text->len ? kmr_ctl_text("%s", text->str) : "no VM would be affected";
+    if (loss->quorum != KMR_CTL_QUORUM_UNKNOWN) {
+        result.quorate = json_boolean(!loses_quorum);
+    }
+    return result;
 }

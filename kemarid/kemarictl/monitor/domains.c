@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Lists the domains of this node's libvirt that Kemari does not manage. */
+#include <errno.h>
 #include <stdio.h>
 
 #include <glib.h>
@@ -8,11 +9,19 @@
 #include "common/vm_id.h"
 #include "hypervisor/qmp_client.h"
 #include "kemarictl/util/command.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/task.h"
 
 #define LIST_TIMEOUT_MS 30000u
+
+#define CANDIDATE(X, OPTIONAL) \
+    X(name, TEXT)              \
+    X(vm, TEXT)                \
+    X(running, BOOL)
+KMR_INFO_TYPE(candidate, CANDIDATE);
+#define LISTING(X, OPTIONAL) X(domains, LIST(candidate))
+KMR_INFO_TYPE(listing, LISTING);
 
 static bool is_candidate(const char *name)
 {
@@ -24,48 +33,44 @@ static bool is_candidate(const char *name)
 }
 
 /* Adds the active or the inactive domains. */
-static kmr_err add_domains(json_t *domains, bool running)
+static kmr_err add_domains(struct kmr_info_listing *listing, bool running)
 {
     g_autofree char *out = NULL;
 
     TRY(kmr_ctl_program_virsh(KMR_ARGV("list", "--name",
                                        running ? NULL : "--inactive"),
                               NULL, LIST_TIMEOUT_MS, &out));
-    g_auto(GStrv) names = g_strsplit(out, "\n", -1);
-
-    for (char **name = names; *name; name++) {
+    for (char **name = kmr_ctl_split(out, "\n"); *name; name++) {
         if (is_candidate(*name)) {
-            g_autofree char *vm = kmr_vm_id(*name);
-            json_auto_t *domain = json_pack("{s:s, s:s, s:b}", "name", *name,
-                                            "vm", vm, "running", running);
+            struct kmr_info_candidate domain = {
+                .name = *name,
+                .vm = kmr_ctl_keep(kmr_vm_id(*name), g_free),
+                .running = running,
+            };
 
-            kmr_ctl_json_insert_by_name(domains, domain);
+            KMR_CTL_APPEND_COPY(listing->domains, domain);
         }
     }
     return 0;
 }
 
-static kmr_err list_domains(json_t *domains)
-{
-    TRY(add_domains(domains, true));
-    return add_domains(domains, false);
-}
-
 static int domains_main(const struct kmr_ctl_args *args)
 {
-    json_t *domains = json_array(), *domain;
-    json_auto_t *root = json_pack("{s:o}", "domains", domains);
-    size_t i;
+    struct kmr_info_listing listing = {};
 
-    TRY(kmr_ctl_error_report(
-        kmr_ctl_error_prefix(list_domains(domains),
-                             "cannot list the domains: ")));
+    if (add_domains(&listing, true) != 0 || add_domains(&listing, false) != 0) {
+        return kmr_ctl_error_report(
+            kmr_ctl_error_prefix(-EIO, "cannot list the domains: "));
+    }
+    KMR_INFO_SORT(listing.domains, name);
     if (args->format != KMR_CTL_TEXT) {
-        kmr_ctl_output_print(root, args->format);
+        json_auto_t *json = kmr_info_listing_write(&listing);
+
+        kmr_ctl_output_print(json, args->format);
         return KMR_CTL_SUCCESS;
     }
-    json_array_foreach(domains, i, domain) {
-        puts(kmr_ctl_json_str(domain, "name"));
+    KMR_INFO_EACH(domain, listing.domains) {
+        puts(domain->name);
     }
     return KMR_CTL_SUCCESS;
 }

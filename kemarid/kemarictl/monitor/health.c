@@ -8,70 +8,47 @@
  * action that it recommends after an error, such as moving the guests away.
  */
 #include <stdio.h>
-#include <string.h>
 
-#include <glib.h>
-
+#include "kemarictl/doctor/facts.h"
 #include "kemarictl/util/command.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/vm/client.h"
 
-static void print_node(const json_t *node)
+static void print_node(const struct kmr_info_hardware *node)
 {
-    const char *reason = kmr_ctl_json_str(node, "reason");
-    const json_t *source, *report;
-    size_t i;
-
-    /* "watched" tells whether kemari-mced monitors the node, or why not. */
-    printf("%s: %s, %s%s%s%s\n", kmr_ctl_json_str(node, "node"),
-           kmr_ctl_json_str(node, "health"), kmr_ctl_json_str(node, "watched"),
-           *reason ? " (" : "", reason, *reason ? ")" : "");
-    json_array_foreach(json_object_get(node, "sources"), i, source) {
-        if (kmr_ctl_json_is(source, "state", "ok")) {
-            printf("  source   %s\n", kmr_ctl_json_str(source, "name"));
+    printf("%s: %s, %s", node->node, node->health, node->watched);
+    if (*node->reason) {
+        printf(" (%s)", node->reason);
+    }
+    putchar('\n');
+    KMR_INFO_EACH(source, node->sources) {
+        if (g_str_equal(source->state, "ok")) {
+            printf("  source   %s\n", source->name);
         } else {
-            printf("  MISSING  %s: %s\n", kmr_ctl_json_str(source, "name"),
-                   kmr_ctl_json_str(source, "state"));
+            printf("  MISSING  %s: %s\n", source->name, source->state);
         }
     }
-    if (kmr_ctl_json_int(node, "lost") > 0) {
-        printf("  LOST     %lld error records\n",
-               kmr_ctl_json_int(node, "lost"));
+    if (node->lost > 0) {
+        printf("  LOST     %lld error records\n", node->lost);
     }
-    if (kmr_ctl_json_int(node, "memory_failures") > 0) {
+    if (node->memory_failures > 0) {
         printf("  MEMORY   %lld failures in QEMU processes\n",
-               kmr_ctl_json_int(node, "memory_failures"));
+               node->memory_failures);
     }
-    json_array_foreach(json_object_get(node, "last"), i, report) {
-        printf("  %s %s, %s: %s (%s)\n", kmr_ctl_json_str(report, "time"),
-               kmr_ctl_json_str(report, "verdict"),
-               kmr_ctl_json_str(report, "scope"),
-               kmr_ctl_json_str(report, "reason"),
-               kmr_ctl_json_str(report, "health"));
+    KMR_INFO_EACH(report, node->last) {
+        printf("  %s %s, %s: %s (%s)\n", report->time, report->verdict,
+               report->scope, report->reason, report->health);
     }
 }
 
-static int compare_nodes(const void *a, const void *b)
-{
-    const json_t *const *first = a, *const *second = b;
-
-    return strverscmp(kmr_ctl_json_str(*first, "node"),
-                      kmr_ctl_json_str(*second, "node"));
-}
-
-/* kemarid lists its own node first, and the others as they have joined. */
 static int print_health(const json_t *reply, const struct kmr_ctl_args *)
 {
-    g_autoptr(GPtrArray) nodes = g_ptr_array_new();
-    json_t *node;
-    size_t i;
+    struct kmr_info_health health =
+        kmr_info_health_read(kmr_ctl_task_pool(), reply);
 
-    json_array_foreach(json_object_get(reply, "nodes"), i, node) {
-        g_ptr_array_add(nodes, node);
-    }
-    g_ptr_array_sort(nodes, compare_nodes);
-    for (i = 0; i < nodes->len; i++) {
-        print_node(nodes->pdata[i]);
+    /* kemarid lists its own node first, and the others as they have joined. */
+    KMR_INFO_SORT(health.nodes, node);
+    KMR_INFO_EACH(node, health.nodes) {
+        print_node(node);
     }
     return KMR_CTL_SUCCESS;
 }

@@ -4,40 +4,40 @@
 
 #include "kemarictl/doctor/critical_nodes.h"
 #include "kemarictl/doctor/root_cause.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/vm/drained.h"
 #include "kemarictl/vm/pacemaker.h"
 
 #define MISSING_NAMES_MAX 3
 
-static void add_host(json_t *hosts, const struct kmr_ctl_facts *facts,
-                     const char *name)
+static void add_host(struct kmr_info_host ***hosts,
+                     const struct kmr_ctl_facts *facts, const char *name)
 {
-    const struct kmr_ctl_node_facts *node = kmr_ctl_facts_node(facts, name);
-    json_auto_t *host =
-        json_pack("{s:s, s:s, s:b, s:n, s:n}", "name", name, "state",
-                  kmr_ctl_pacemaker_node_state(facts->cluster, name),
-                  "vote_only", node->member.vote_only, "hardware", "loss");
+    struct kmr_info_host host = {
+        .name = name,
+        .state = kmr_ctl_pacemaker_node_state(facts->cluster, name),
+        .vote_only = kmr_ctl_facts_node(facts, name)->member.vote_only,
+    };
 
-    if (!kmr_ctl_json_find(hosts, "name", name)) {
-        kmr_ctl_json_insert_by_name(hosts, host);
+    if (!KMR_INFO_FIND(*hosts, name, name)) {
+        KMR_CTL_APPEND_COPY(*hosts, host);
     }
 }
 
-static json_t *list_hosts(const struct kmr_ctl_facts *facts)
+static struct kmr_info_host **list_hosts(const struct kmr_ctl_facts *facts)
 {
     const xmlNode *nodes = kmr_xml_child(facts->mon, "nodes");
-    json_t *hosts = json_array();
+    struct kmr_info_host **hosts = NULL;
 
     KMR_XML_EACH(name, nodes, "node[not(@type='remote')]/@name") {
-        add_host(hosts, facts, kmr_ctl_xml_str(name, "."));
+        add_host(&hosts, facts, kmr_ctl_xml_str(name, "."));
     }
     /* kemarid also remembers nodes that were removed from the cluster. */
     KMR_INFO_EACH(member, facts->status->members) {
         if (!nodes || member->corosync) {
-            add_host(hosts, facts, member->name);
+            add_host(&hosts, facts, member->name);
         }
     }
+    KMR_INFO_SORT(hosts, name);
     return hosts;
 }
 
@@ -53,19 +53,16 @@ static bool answers(const struct kmr_info_status *status, const char *node)
 void kmr_ctl_hosts_sum_up(const struct kmr_ctl_facts *facts, GString *text)
 {
     const struct kmr_info_status *status = facts->status;
-    json_auto_t *hosts = list_hosts(facts);
     g_autoptr(GString) names = g_string_new(NULL);
-    size_t present = 0, missing = 0, i;
-    const json_t *host;
+    size_t present = 0, missing = 0;
 
     KMR_INFO_EACH(node, status->nodes) {
         present += answers(status, node);
     }
-    json_array_foreach(hosts, i, host) {
-        const char *name = kmr_ctl_json_str(host, "name");
-
-        if (!answers(status, name) && ++missing <= MISSING_NAMES_MAX) {
-            g_string_append_printf(names, "%s%s", names->len ? ", " : "", name);
+    KMR_INFO_EACH(host, list_hosts(facts)) {
+        if (!answers(status, host->name) && ++missing <= MISSING_NAMES_MAX) {
+            g_string_append_printf(names, "%s%s", names->len ? ", " : "",
+                                   host->name);
         }
     }
     /* Outside the cluster, kemarid knows nothing about the nodes. */
@@ -82,35 +79,29 @@ void kmr_ctl_hosts_sum_up(const struct kmr_ctl_facts *facts, GString *text)
     }
 }
 
-json_t *kmr_ctl_hosts_list(const struct kmr_ctl_facts *facts,
-                           const json_t *health, const char *votes)
+struct kmr_info_host **kmr_ctl_hosts_list(const struct kmr_ctl_facts *facts,
+                                          const char *votes)
 {
     const struct kmr_info_status *status = facts->status;
-    json_t *hosts = list_hosts(facts), *host;
-    size_t i;
+    struct kmr_info_host **hosts = list_hosts(facts);
 
-    json_array_foreach(hosts, i, host) {
-        const char *name = kmr_ctl_json_str(host, "name");
-        const struct kmr_info_member *member =
-            KMR_INFO_FIND(status->members, name, name);
-        json_t *hardware =
-            kmr_ctl_json_find(json_object_get(health, "nodes"), "node", name);
+    KMR_INFO_EACH(host, hosts) {
+        auto member = KMR_INFO_FIND(status->members, name, host->name);
+        auto hardware = KMR_INFO_FIND(facts->health.nodes, node, host->name);
         struct kmr_ctl_host_loss loss = {
-            .node = name,
+            .node = host->name,
             .cluster = facts->cluster,
             .hosts = hosts,
             .quorum = kmr_ctl_critical_nodes_quorum(facts, votes, member, NULL),
         };
 
         /* Without votes, Corosync may hang, and so would this question. */
-        json_object_set_new(host, "draining",
-                            json_boolean(*votes &&
-                                         kmr_ctl_drained_is_announced(name)));
+        host->draining = *votes && kmr_ctl_drained_is_announced(host->name);
         if (hardware && member && member->responsive) {
-            json_object_set(host, "hardware", hardware);
+            host->hardware = hardware->source;
         }
         if (status->quorate && member && member->corosync) {
-            json_object_set_new(host, "loss", kmr_ctl_host_loss_predict(&loss));
+            host->loss = kmr_ctl_host_loss_predict(&loss);
         }
     }
     return hosts;

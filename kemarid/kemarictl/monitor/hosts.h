@@ -5,14 +5,15 @@
 /* Merges what kemarid, Pacemaker and Corosync know about each node. */
 
 #include "kemarictl/doctor/condition.h"
+#include "kemarictl/doctor/host_loss.h"
 #include "kemarictl/guard/plan.h"
 
 /*
- * Returns the `hosts` of the overview as a new array. `health` is kemarid's
- * reply, and `votes` is from critical_nodes.h.
+ * Returns the `hosts` of the overview as a scratch list, without their
+ * diagnosis. `votes` is from critical_nodes.h.
  */
-json_t *kmr_ctl_hosts_list(const struct kmr_ctl_facts *facts,
-                           const json_t *health, const char *votes);
+struct kmr_info_host **kmr_ctl_hosts_list(const struct kmr_ctl_facts *facts,
+                                          const char *votes);
 
 /* Marks the critical nodes, and makes the diagnosis; see root_cause.h. */
 struct kmr_ctl_finding **kmr_ctl_hosts_diagnose(struct kmr_ctl_facts *facts,

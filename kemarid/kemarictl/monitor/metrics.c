@@ -203,18 +203,15 @@ static void print_vms(const struct kmr_ctl_cluster *cluster,
 /* A VM that has never run at this site has a record, but no pair. */
 static void print_sites(const xmlNode *config)
 {
-    json_auto_t *records = kmr_ctl_site_record_list(config);
     const char *name = "kemari_vm_site_copy_timestamp_seconds";
-    const json_t *record;
-    size_t i;
 
     print_family(name, "gauge",
                  "Time up to which the secondary site has all writes, or 0.");
-    json_array_foreach(records, i, record) {
+    KMR_INFO_EACH(site, kmr_ctl_site_record_all(config)) {
         print_series(name,
-                     KMR_ARGV("vm", kmr_ctl_json_str(record, "vm"), "role",
-                              kmr_ctl_json_str(record, "role")),
-                     (double)kmr_ctl_json_int(record, "copied"));
+                     KMR_ARGV("vm", site->vm, "role",
+                              kmr_ctl_site_record_role(site)),
+                     (double)site->copied);
     }
 }
 
@@ -257,20 +254,17 @@ static void print_conditions(struct kmr_info_unmet **diagnosis)
     }
 }
 
-static void print_nodes(const json_t *nodes)
+static void print_nodes(struct kmr_info_hardware **nodes)
 {
     static const char *const colors[] = { "unknown", "green", "yellow", "red" };
-    const json_t *node;
-    size_t i;
 
     print_family("kemari_node_health", "gauge",
                  "Whether the node's hardware health has this color.");
-    json_array_foreach(nodes, i, node) {
-        for (int k = 0; k < 4; k++) {
+    KMR_INFO_EACH(node, nodes) {
+        for (size_t k = 0; k < G_N_ELEMENTS(colors); k++) {
             print_series("kemari_node_health",
-                         KMR_ARGV("node", kmr_ctl_json_str(node, "node"),
-                                  "color", colors[k]),
-                         kmr_ctl_json_is(node, "health", colors[k]));
+                         KMR_ARGV("node", node->node, "color", colors[k]),
+                         g_str_equal(node->health, colors[k]));
         }
     }
 }
@@ -301,7 +295,7 @@ static void print_state_usage(void)
 }
 
 static void print_cluster(const struct kmr_ctl_cluster *cluster,
-                          const json_t *health)
+                          const struct kmr_info_health *health)
 {
     struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(cluster);
     const struct kmr_info_status *status = cluster->status;
@@ -319,7 +313,7 @@ static void print_cluster(const struct kmr_ctl_cluster *cluster,
                    "Whether libvirtd responds on this node.");
     }
     print_state_usage();
-    facts->health = kmr_info_health_read(kmr_ctl_task_pool(), health);
+    facts->health = *health;
     kmr_ctl_hosts_diagnose(facts, kmr_ctl_critical_nodes_query_votes());
     print_vms(cluster, pairs);
     print_sites(cluster->config);
@@ -337,18 +331,20 @@ static int metrics_main(const struct kmr_ctl_args *)
 
     int err =
         QUIETLY(kmr_ctl_cluster_require(&cluster, KMR_CTL_CLUSTER_STATUS));
-    json_auto_t *health =
+    json_auto_t *reply =
         kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    struct kmr_info_health health =
+        kmr_info_health_read(kmr_ctl_task_pool(), reply);
 
     print_flag("kemari_up", !err, "Whether kemarid responds on this node.");
     if (err) {
         print_conditions((struct kmr_info_unmet *[]){
             kmr_ctl_order_describe_error(err), NULL });
     } else {
-        print_cluster(&cluster, health);
+        print_cluster(&cluster, &health);
     }
-    if (health) {
-        print_nodes(json_object_get(health, "nodes"));
+    if (reply) {
+        print_nodes(health.nodes);
     }
     return KMR_CTL_SUCCESS;
 }

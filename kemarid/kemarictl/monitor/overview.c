@@ -41,35 +41,50 @@
 #define PACEMAKER_PARTS (KMR_CTL_CLUSTER_CONFIG | KMR_CTL_CLUSTER_MON)
 #define INCIDENTS_MAX 200
 
+/* docs/interfaces.md describes the members. */
+#define COUNTS(X, OPTIONAL) \
+    X(expected, INT)        \
+    X(protected, INT)       \
+    X(down, INT)
+KMR_INFO_TYPE(counts, COUNTS);
+KMR_INFO_LIST_FUNCTIONS(kmr_info_pair)
+#define OVERVIEW(X, OPTIONAL) \
+    X(time, TEXT)             \
+    X(mono_ms, INT)           \
+    X(node, TEXT)             \
+    X(verdict, TEXT)          \
+    X(summary, TEXT)          \
+    X(problem, TEXT_OR_NULL)  \
+    X(pacemaker, BOOL)        \
+    X(counts, OBJECT(counts)) \
+    X(hosts, LIST(host))      \
+    X(pairs, LIST(pair))      \
+    X(operations, JSON)       \
+    X(incidents, JSON)        \
+    X(diagnosis, LIST(unmet))
+KMR_INFO_TYPE(overview, OVERVIEW);
+
 /* ---- Collecting ---- */
 
-/* Returns an overview without data. `problem` may be NULL. */
-static json_t *new_overview(const char *problem, const char *summary)
+static struct kmr_info_overview empty_overview(void)
 {
-    const char *now = kmr_ctl_timestamp_rfc3339((double)time(NULL));
-
-    return json_pack("{s:s, s:I, s:s, s:s, s:s, s:s?, s:b,"
-                     " s:{s:i, s:i, s:i}, s:[], s:[], s:[], s:[], s:[]}",
-                     "time", now, "mono_ms", (json_int_t)kmr_now_ms(), "node",
-                     "", "verdict", "unknown", "summary", summary, "problem",
-                     problem, "pacemaker", false, "counts", "expected", 0,
-                     "protected", 0, "down", 0, "hosts", "pairs", "operations",
-                     "incidents", "diagnosis");
+    return (struct kmr_info_overview){
+        .time = kmr_ctl_timestamp_rfc3339((double)time(NULL)),
+        .mono_ms = (long long)kmr_now_ms(),
+        .verdict = "unknown",
+        .operations = kmr_ctl_keep_json(json_array()),
+        .incidents = kmr_ctl_keep_json(json_array()),
+    };
 }
 
-static void append_condition(json_t *object, const struct kmr_info_unmet *unmet)
+static json_t *new_failure(const char *problem, struct kmr_info_unmet *unmet)
 {
-    json_array_append_new(json_object_get(object, "diagnosis"),
-                          kmr_info_unmet_write(unmet));
-}
+    struct kmr_info_overview overview = empty_overview();
 
-static json_t *new_failure(const char *problem,
-                           const struct kmr_info_unmet *unmet)
-{
-    json_t *overview = new_overview(problem, unmet->cause);
-
-    append_condition(overview, unmet);
-    return overview;
+    overview.problem = problem;
+    overview.summary = unmet->cause;
+    KMR_CTL_APPEND(overview.diagnosis, unmet);
+    return kmr_info_overview_write(&overview);
 }
 
 static json_t *new_stale(void)
@@ -82,11 +97,6 @@ static json_t *new_stale(void)
 static uint64_t age_ms(const json_t *overview)
 {
     return kmr_now_ms() - (uint64_t)kmr_ctl_json_int(overview, "mono_ms");
-}
-
-static void set_string(json_t *object, const char *key, const char *value)
-{
-    json_object_set_new(object, key, json_string(value));
 }
 
 static void annotate_pair(const struct kmr_ctl_facts *facts,
@@ -114,73 +124,63 @@ static void annotate_pair(const struct kmr_ctl_facts *facts,
 }
 
 /* The VMs that are not protected explain any other outage. */
-static void diagnose_hosts(struct kmr_info_status *status, json_t *hosts,
+static void diagnose_hosts(struct kmr_info_status *status,
+                           struct kmr_info_host **hosts,
                            struct kmr_ctl_finding **all)
 {
     bool is_ok = !status->diagnosis;
-    json_t *host;
-    size_t i;
 
-    json_array_foreach(hosts, i, host) {
-        const json_t *loss = json_object_get(host, "loss");
-        const struct kmr_ctl_case outage = {
-            .node = kmr_ctl_json_str(host, "name"),
-            .value = kmr_ctl_json_str(loss, "text"),
-        };
-
-        json_object_set_new(host, "diagnosis", json_array());
-        if (is_ok && kmr_ctl_json_is(loss, "verdict", "critical")) {
+    KMR_INFO_EACH(host, hosts) {
+        if (is_ok && g_strcmp0(host->loss.verdict, "critical") == 0) {
+            struct kmr_ctl_case outage = { .node = host->name,
+                                           .value = host->loss.text };
             struct kmr_info_unmet *unmet =
                 kmr_ctl_order_describe("outage-on-failure", outage);
 
             KMR_INFO_APPEND(status->pool, status->diagnosis, unmet);
-            append_condition(host, unmet);
+            KMR_CTL_APPEND(host->diagnosis, unmet);
         }
         KMR_INFO_EACH(finding, all) {
-            if (g_str_equal(finding->unmet.node, outage.node)) {
-                append_condition(host, &finding->unmet);
+            if (g_str_equal(finding->unmet.node, host->name)) {
+                KMR_CTL_APPEND(host->diagnosis, &finding->unmet);
             }
         }
     }
 }
 
-static json_t *describe(struct kmr_ctl_facts *facts, const json_t *health,
-                        const char *votes)
+static struct kmr_info_overview describe(struct kmr_ctl_facts *facts,
+                                         const char *votes)
 {
     struct kmr_info_status *status = facts->status;
-    json_t *overview = new_overview(status->quorate ? NULL : "no-quorum", "");
+    struct kmr_info_overview overview = empty_overview();
     struct kmr_ctl_finding **all = kmr_ctl_hosts_diagnose(facts, votes);
-    json_t *hosts = kmr_ctl_hosts_list(facts, health, votes);
-    struct kmr_info_pair **pairs = kmr_ctl_summary_pairs(facts, false);
-    struct kmr_ctl_summary summary = kmr_ctl_summary_get(facts, pairs);
 
-    diagnose_hosts(status, hosts, all);
+    overview.hosts = kmr_ctl_hosts_list(facts, votes);
+    overview.pairs = kmr_ctl_summary_pairs(facts, false);
+
+    struct kmr_ctl_summary summary = kmr_ctl_summary_get(facts, overview.pairs);
+
+    diagnose_hosts(status, overview.hosts, all);
     if (summary.verdict == KMR_CTL_OK && status->diagnosis) {
         summary.verdict = KMR_CTL_WARNING;
         g_strlcat(summary.text, "; a node's failure would cause an outage",
                   sizeof(summary.text));
     }
-    KMR_INFO_EACH(unmet, status->diagnosis) {
-        append_condition(overview, unmet);
-    }
-    KMR_INFO_EACH(pair, pairs) {
+    KMR_INFO_EACH(pair, overview.pairs) {
         annotate_pair(facts, pair);
-        json_array_append_new(json_object_get(overview, "pairs"),
-                              kmr_info_pair_write(pair));
     }
-    kmr_ctl_domain_add_names(overview);
-    set_string(overview, "node", status->node);
-    set_string(overview, "verdict",
-               kmr_ctl_pair_status_verdict_text(summary.verdict));
-    set_string(overview, "summary", summary.text);
-    json_object_set_new(overview, "pacemaker",
-                        json_boolean(facts->mon != NULL));
-    json_object_set_new(overview, "counts",
-                        json_pack("{s:i, s:i, s:i}", "expected",
-                                  summary.expected, "protected",
-                                  summary.protected, "down", summary.down));
-    json_object_set_new(overview, "hosts", hosts);
-    json_object_set(overview, "operations", facts->operations);
+    overview.node = status->node;
+    overview.verdict = kmr_ctl_pair_status_verdict_text(summary.verdict);
+    overview.summary = kmr_ctl_text("%s", summary.text);
+    overview.problem = status->quorate ? NULL : "no-quorum";
+    overview.pacemaker = facts->mon != NULL;
+    overview.counts.expected = summary.expected;
+    overview.counts.protected = summary.protected;
+    overview.counts.down = summary.down;
+    if (facts->operations) {
+        overview.operations = facts->operations;
+    }
+    overview.diagnosis = status->diagnosis;
     return overview;
 }
 
@@ -205,10 +205,15 @@ static json_t *collect(struct kmr_ctl_cluster *cluster, unsigned parts)
 
     facts->health = kmr_info_health_read(kmr_ctl_task_pool(), health);
 
-    json_auto_t *overview = describe(facts, health, votes);
+    struct kmr_info_overview overview = describe(facts, votes);
 
-    json_object_set(overview, "incidents", incidents);
-    return age_ms(overview) > AGE_MAX_MS ? new_stale() : json_incref(overview);
+    if (incidents) {
+        overview.incidents = incidents;
+    }
+    json_auto_t *json = kmr_info_overview_write(&overview);
+
+    kmr_ctl_domain_add_names(json);
+    return age_ms(json) > AGE_MAX_MS ? new_stale() : json_incref(json);
 }
 
 json_t *kmr_ctl_overview_collect(struct kmr_ctl_cluster *cluster)
@@ -257,30 +262,25 @@ static json_t *read_published(void)
 
 /* ---- The command ---- */
 
-static void print_text(const json_t *overview)
+static void print_text(const json_t *json)
 {
-    const json_t *hosts = json_object_get(overview, "hosts"), *host;
-    KMR_INFO_AUTO struct kmr_info_status *status =
-        kmr_info_status_new(overview);
+    GPtrArray *pool = kmr_ctl_task_pool();
+    struct kmr_info_overview overview = kmr_info_overview_read(pool, json);
     int width = (int)strlen("NODE");
-    size_t i;
 
-    kmr_ctl_summary_print(kmr_ctl_json_str(overview, "verdict"),
-                          kmr_ctl_json_str(overview, "summary"));
-    json_array_foreach(hosts, i, host) {
-        width = MAX(width, (int)strlen(kmr_ctl_json_str(host, "name")));
+    kmr_ctl_summary_print(overview.verdict, overview.summary);
+    KMR_INFO_EACH(host, overview.hosts) {
+        width = MAX(width, (int)strlen(host->name));
     }
-    if (json_array_size(hosts) > 0) {
+    if (overview.hosts) {
         printf("%-*s  STATE        HEALTH   IF IT FAILED NOW\n", width, "NODE");
     }
-    json_array_foreach(hosts, i, host) {
-        printf("%-*s  %-11s  %-7s  %s\n", width, kmr_ctl_json_str(host, "name"),
-               kmr_ctl_json_str(host, "state"),
-               kmr_ctl_json_str(json_object_get(host, "hardware"), "health"),
-               kmr_ctl_json_str(json_object_get(host, "loss"), "text"));
+    KMR_INFO_EACH(host, overview.hosts) {
+        printf("%-*s  %-11s  %-7s  %s\n", width, host->name, host->state,
+               kmr_info_hardware_read(pool, host->hardware).health,
+               host->loss.text);
     }
-    /* The status has the same two members. */
-    kmr_ctl_diagnosis_text_print(status->diagnosis, status->pairs);
+    kmr_ctl_diagnosis_text_print(overview.diagnosis, overview.pairs);
 }
 
 static int overview_main(const struct kmr_ctl_args *args)

@@ -51,21 +51,6 @@ static inline json_t *kmr_ctl_json_find(const json_t *array, const char *key,
     return NULL;
 }
 
-/* Adds a reference to `object` to an array that is sorted by "name". */
-static inline void kmr_ctl_json_insert_by_name(json_t *array, json_t *object)
-{
-    const char *name = kmr_ctl_json_str(object, "name");
-    const json_t *item;
-    size_t i;
-
-    json_array_foreach(array, i, item) {
-        if (strverscmp(kmr_ctl_json_str(item, "name"), name) > 0) {
-            break;
-        }
-    }
-    json_array_insert(array, i, object);
-}
-
 /* Returns true if an item of `array` equals `wanted`. */
 static inline bool kmr_ctl_json_contains(const json_t *array,
                                          const json_t *wanted)

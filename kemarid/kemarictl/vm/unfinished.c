@@ -10,14 +10,13 @@
 #include "kemarictl/vm/unfinished.h"
 
 #include "kemarictl/util/format.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/lock.h"
-#include "kemarictl/vm/site_record.h"
-#include "kemarictl/vm/vm_resource.h"
-#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/cib_rule.h"
 #include "kemarictl/vm/cluster.h"
+#include "kemarictl/vm/lock.h"
+#include "kemarictl/vm/site_record.h"
+#include "kemarictl/vm/task.h"
+#include "kemarictl/vm/vm_resource.h"
 
 #define RECORD_ID "kemari-operation-"
 #define PIN_ID "kemari-transfer-"
@@ -168,18 +167,15 @@ static GHashTable *read_all(const xmlNode *config)
     KMR_CTL_SCRATCH_SCOPE;
     GHashTable *all =
         g_hash_table_new_full(g_str_hash, g_str_equal, NULL, g_free);
-    json_auto_t *sites = kmr_ctl_site_record_list(config);
-    const json_t *site;
-    size_t i;
 
     KMR_XML_EACH(record, config, "resources/template" ID_BEGINS, RECORD_ID) {
         add_record(all, vm_in_id(record, RECORD_ID), record);
     }
-    json_array_foreach(sites, i, site) {
-        if (kmr_ctl_json_is(site, "role", "promoting")) {
-            add_marker(all, kmr_ctl_json_str(site, "vm"), "", &promoting);
-        } else if (kmr_ctl_json_is(site, "role", "demoting")) {
-            add_marker(all, kmr_ctl_json_str(site, "vm"), "", &demoting);
+    KMR_INFO_EACH(site, kmr_ctl_site_record_all(config)) {
+        if (site->role == KMR_CTL_SITE_PROMOTING) {
+            add_marker(all, site->vm, "", &promoting);
+        } else if (site->role == KMR_CTL_SITE_DEMOTING) {
+            add_marker(all, site->vm, "", &demoting);
         }
     }
     KMR_XML_EACH(primitive, config,
