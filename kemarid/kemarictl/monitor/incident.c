@@ -53,33 +53,26 @@ struct history {
     GHashTable *guests, *hosts; /* by name */
 };
 
-/* One entry of the history. */
-struct event {
-    const struct kmr_history_event *record;
-    const char *vm, *node, *from, *to, *reason, *object;
-    double when, onset; /* see kmr_history_line_onset_us() */
-};
-
 static bool equals(const char *a, const char *b)
 {
     return a && strcmp(a, b) == 0;
 }
 
-static bool has_reason(const struct event *e, enum kmr_reason_code code)
+static double onset_s(const struct kmr_history_event *e)
 {
-    return e->record->reason_code == code;
+    return (double)kmr_history_line_onset_us(e) / 1e6;
 }
 
 /*
  * Tells a VM's change of phase from an entry about a disk, the network or a
  * node's health. Only the names of phases are in upper case.
  */
-static bool is_phase_change(const struct event *e)
+static bool is_phase_change(const struct kmr_history_event *e)
 {
     return e->vm[0] != '\0' && !islower((unsigned char)e->to[0]);
 }
 
-static bool ends_qemu(const struct event *e)
+static bool ends_qemu(const struct kmr_history_event *e)
 {
     return equals(e->to, "KILLING") || equals(e->to, "IDLE") ||
            equals(e->to, "STOPPED");
@@ -108,17 +101,17 @@ static struct host *get_host(struct history *history, const char *name)
 static struct kmr_incident *begin_incident(struct history *history,
                                            struct guest *guest,
                                            enum kmr_incident_kind kind,
-                                           const struct event *e)
+                                           const struct kmr_history_event *e)
 {
     struct kmr_incident *incident = g_new0(struct kmr_incident, 1);
 
     g_ptr_array_add(history->incidents, incident);
-    incident->first = e->record;
+    incident->first = e;
     incident->kind = kind;
     incident->vm = e->vm;
     incident->node = e->node;
     incident->reason = e->reason;
-    incident->start_s = e->onset;
+    incident->start_s = onset_s(e);
     if (guest->incident) {
         guest->incident->closed = true;
     }
@@ -131,10 +124,11 @@ static struct kmr_incident *begin_incident(struct history *history,
 static struct kmr_incident *find_open(const struct guest *guest,
                                       enum kmr_incident_kind kind)
 {
-    return guest->incident && !guest->incident->closed &&
-                   guest->incident->kind == kind
-               ? guest->incident
-               : NULL;
+    if (guest->incident && !guest->incident->closed &&
+        guest->incident->kind == kind) {
+        return guest->incident;
+    }
+    return NULL;
 }
 
 /*
@@ -144,7 +138,7 @@ static struct kmr_incident *find_open(const struct guest *guest,
  * continued, unless that one already has a takeover.
  */
 static void on_claimed(struct history *history, struct guest *guest,
-                       const struct event *e)
+                       const struct kmr_history_event *e)
 {
     struct kmr_incident *incident = find_open(guest, KMR_INCIDENT_FAILOVER);
     /* The log may lack the end of an earlier link failure. */
@@ -189,7 +183,7 @@ static bool counts_as_protected(const struct guest *guest)
 
 /* Handles a QEMU that has exited or is being killed. */
 static void on_qemu_gone(struct history *history, struct guest *guest,
-                         const struct event *e)
+                         const struct kmr_history_event *e)
 {
     struct kmr_incident *incident = guest->incident;
     /* Other kills only follow a cause that another entry has. */
@@ -197,7 +191,7 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
                      strstr(e->reason, KMR_ENGINE_WRONG_CHECKSUM);
 
     if (equals(e->from, "KILLING") || equals(e->from, "HANDED_OVER") ||
-        has_reason(e, KMR_REASON_SUPERSEDED)) {
+        e->reason_code == KMR_REASON_SUPERSEDED) {
         return; /* The cause is already part of an incident. */
     }
     if (equals(e->from, "STOPPED") || equals(e->from, "IDLE") ||
@@ -225,7 +219,7 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
         if (!find_open(guest, KMR_INCIDENT_SHUTDOWN)) {
             begin_incident(history, guest, KMR_INCIDENT_SHUTDOWN, e);
         }
-        guest->incident->end = e->record;
+        guest->incident->end = e;
         guest->incident->closed = true;
     } else {
         /*
@@ -247,7 +241,8 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
  * Except for the last, `from` names the subject instead of a phase. The dummy
  * guest keeps the VM's incident open.
  */
-static void add_notice(struct history *history, const struct event *e)
+static void add_notice(struct history *history,
+                       const struct kmr_history_event *e)
 {
     struct guest unrelated = { 0 };
     static const char *const subjects[] = {
@@ -262,8 +257,11 @@ static void add_notice(struct history *history, const struct event *e)
 }
 
 /* Tells whether another node has just reported the same about a host. */
-static bool is_repeated(const struct history *history, const struct event *e)
+static bool is_repeated(const struct history *history,
+                        const struct kmr_history_event *e)
 {
+    double recent_s = kmr_ctl_incident_seconds(e) - REPORTS_S;
+
     for (unsigned i = history->incidents->len; i-- > 0;) {
         const struct kmr_incident *other = history->incidents->pdata[i];
 
@@ -271,9 +269,9 @@ static bool is_repeated(const struct history *history, const struct event *e)
             equals(other->first->object, e->object) &&
             equals(other->outcome, e->to)) {
             return !equals(other->first->node, e->node) &&
-                   other->start_s > e->when - REPORTS_S;
+                   other->start_s > recent_s;
         }
-        if (other->start_s < e->when - REPORTS_S) {
+        if (other->start_s < recent_s) {
             break;
         }
     }
@@ -281,7 +279,8 @@ static bool is_repeated(const struct history *history, const struct event *e)
 }
 
 /* Adds an entry about a host, its quorum or a command, if it is an incident. */
-static void add_cluster_event(struct history *history, const struct event *e)
+static void add_cluster_event(struct history *history,
+                              const struct kmr_history_event *e)
 {
     bool is_report = equals(e->from, "host") && e->object[0];
     const char *name = is_report ? e->object : e->node;
@@ -296,7 +295,7 @@ static void add_cluster_event(struct history *history, const struct event *e)
         host->no_quorum = incident;
     } else if (equals(e->from, "quorate")) {
         if (host->no_quorum) {
-            host->no_quorum->running_s = e->when;
+            host->no_quorum->running_s = kmr_ctl_incident_seconds(e);
         }
         *host = (struct host){ 0 };
     } else if (equals(e->from, "host") && !equals(e->to, "unreachable")) {
@@ -316,7 +315,7 @@ static void add_cluster_event(struct history *history, const struct event *e)
 
 /* Closes the incident when a new standby protects the VM. */
 static void on_protected(struct history *history, struct guest *guest,
-                         const struct event *e)
+                         const struct kmr_history_event *e)
 {
     struct kmr_incident *incident = guest->incident;
 
@@ -331,28 +330,28 @@ static void on_protected(struct history *history, struct guest *guest,
     if (!equals(e->from, "IN_SYNC")) {
         return;
     }
-    guest->migrates = has_reason(e, KMR_REASON_MIGRATION);
+    guest->migrates = e->reason_code == KMR_REASON_MIGRATION;
     if (guest->migrates) {
         return;
     }
     if (!incident || incident->closed) {
         incident = begin_incident(history, guest, KMR_INCIDENT_NEW_STANDBY, e);
     }
-    incident->protected = e->record;
-    incident->protected_s = e->when;
+    incident->protected = e;
+    incident->protected_s = kmr_ctl_incident_seconds(e);
     incident->standby = guest->standby;
     incident->closed = true;
 }
 
 /* Follows a standby until it becomes the owner. Returns true if `e` matched. */
 static bool follow_standby(struct history *history, struct guest *guest,
-                           const struct event *e)
+                           const struct kmr_history_event *e)
 {
     if (equals(e->to, "SYNCHRONIZED")) {
         guest->standby = e->node;
     } else if (equals(e->to, "PRIMARY_LOST")) {
         /* This is not a failover yet: the primary may still be running. */
-        guest->lost_s = e->onset;
+        guest->lost_s = onset_s(e);
         guest->lost_by = e->node;
         guest->symptom = e->reason;
     } else if (equals(e->to, "CLAIMED")) {
@@ -365,7 +364,7 @@ static bool follow_standby(struct history *history, struct guest *guest,
 
 /* Follows a boot, or the end of a takeover. Returns true if `e` matched. */
 static bool follow_start(struct history *history, struct guest *guest,
-                         const struct event *e)
+                         const struct kmr_history_event *e)
 {
     struct kmr_incident *incident = guest->incident;
 
@@ -373,7 +372,7 @@ static bool follow_start(struct history *history, struct guest *guest,
         guest->owner = e->node;
         incident = begin_incident(history, guest, KMR_INCIDENT_BOOT, e);
         /* A non-promotable VM never gets a standby. */
-        incident->closed = has_reason(e, KMR_REASON_NONPROMOTABLE_START);
+        incident->closed = e->reason_code == KMR_REASON_NONPROMOTABLE_START;
     } else if (equals(e->from, "BOOTING") && ends_qemu(e)) {
         /* The boot has failed. Its beginning may have left the log. */
         if (!incident) {
@@ -389,8 +388,8 @@ static bool follow_start(struct history *history, struct guest *guest,
     } else if (equals(e->from, "BOOTING") || equals(e->from, "TAKING_OVER")) {
         if (equals(e->to, "DEGRADED") && incident) {
             /* The guest runs. The incident lasts until it has a standby. */
-            incident->running = e->record;
-            incident->running_s = e->when;
+            incident->running = e;
+            incident->running_s = kmr_ctl_incident_seconds(e);
             guest->owner = e->node;
             if (equals(e->object, "adopted")) {
                 incident->kind = KMR_INCIDENT_ADOPTION;
@@ -402,56 +401,70 @@ static bool follow_start(struct history *history, struct guest *guest,
     return true;
 }
 
+static bool was_replaced(const struct guest *guest, const char *node)
+{
+    return guest->incident && guest->incident->new_primary &&
+           equals(guest->incident->node, node) && !equals(guest->owner, node);
+}
+
+/* A lost standby is an incident only if it was protecting the VM. */
+static void on_holding(struct history *history, struct guest *guest,
+                       const struct kmr_history_event *e)
+{
+    const char *standby = e->object[0] ? e->object : guest->standby;
+
+    guest->handover_reason = NULL;
+    if (e->reason_code == KMR_REASON_SUSPENDED) {
+        begin_incident(history, guest, KMR_INCIDENT_SUSPENSION, e);
+        return;
+    }
+    if (guest->loss_is_known && !guest->incident->closed) {
+        guest->loss_is_known = false;
+        return;
+    }
+    if (!equals(e->from, "PROTECTED") && !equals(e->from, "HANDING_OVER")) {
+        return;
+    }
+    struct kmr_incident *incident =
+        begin_incident(history, guest, KMR_INCIDENT_STANDBY_LOSS, e);
+
+    incident->node = standby;
+    incident->migrated = guest->migrates;
+    if (e->reason_code != KMR_REASON_STANDBY_STOPPED) {
+        return;
+    }
+    /* Pacemaker also "stops" what ran on a host that has failed. */
+    if (standby && get_host(history, standby)->is_lost) {
+        incident->reason = "its host left the cluster";
+    } else {
+        incident->kind = KMR_INCIDENT_STANDBY_STOP;
+    }
+}
+
 /*
  * Follows the owner of a running guest. Returns true if `e` matched. These
  * phases also reveal the owner if the boot is no longer in the log.
  */
 static bool follow_owner(struct history *history, struct guest *guest,
-                         const struct event *e)
+                         const struct kmr_history_event *e)
 {
     if (equals(e->to, "HANDING_OVER")) {
         /* on_claimed() makes this an incident if the handover succeeds. */
         guest->handover_reason = e->reason;
-        guest->handover_s = e->when;
+        guest->handover_s = kmr_ctl_incident_seconds(e);
     } else if (equals(e->to, "SHUTTING_DOWN")) {
         begin_incident(history, guest, KMR_INCIDENT_SHUTDOWN, e);
     } else if (equals(e->from, "HOLDING") && equals(e->to, "DEGRADED")) {
         if (guest->incident && !guest->incident->closed &&
             !guest->incident->running) {
-            guest->incident->running = e->record;
-            guest->incident->running_s = e->when;
+            guest->incident->running = e;
+            guest->incident->running_s = kmr_ctl_incident_seconds(e);
         }
     } else if (equals(e->to, "HOLDING")) {
-        const char *standby = e->object[0] ? e->object : guest->standby;
-
-        if (guest->incident && guest->incident->new_primary &&
-            equals(guest->incident->node, e->node) &&
-            !equals(guest->owner, e->node)) {
-            return true; /* It does not know yet that it was replaced. */
+        if (was_replaced(guest, e->node)) {
+            return true; /* The node does not know that yet. */
         }
-        guest->handover_reason = NULL;
-        /* A lost standby is an incident only if it was protecting the VM. */
-        if (has_reason(e, KMR_REASON_SUSPENDED)) {
-            begin_incident(history, guest, KMR_INCIDENT_SUSPENSION, e);
-        } else if (guest->loss_is_known && !guest->incident->closed) {
-            guest->loss_is_known = false;
-        } else if (equals(e->from, "PROTECTED") ||
-                   equals(e->from, "HANDING_OVER")) {
-            bool stopped = has_reason(e, KMR_REASON_STANDBY_STOPPED);
-            struct kmr_incident *incident =
-                begin_incident(history, guest,
-                               stopped ? KMR_INCIDENT_STANDBY_STOP
-                                       : KMR_INCIDENT_STANDBY_LOSS,
-                               e);
-
-            incident->node = standby;
-            incident->migrated = guest->migrates;
-            /* Pacemaker also "stops" what ran on a host that has failed. */
-            if (stopped && standby && get_host(history, standby)->is_lost) {
-                incident->kind = KMR_INCIDENT_STANDBY_LOSS;
-                incident->reason = "its host left the cluster";
-            }
-        }
+        on_holding(history, guest, e);
     } else if (equals(e->to, "PROTECTED")) {
         on_protected(history, guest, e);
     } else {
@@ -462,7 +475,7 @@ static bool follow_owner(struct history *history, struct guest *guest,
 }
 
 /* Returns true if an attempt to provide a new standby has failed. */
-static bool is_failed_sync(const struct event *e)
+static bool is_failed_sync(const struct kmr_history_event *e)
 {
     return (equals(e->from, "INVITING") || equals(e->from, "SYNCING")) &&
            equals(e->to, "DEGRADED");
@@ -470,7 +483,7 @@ static bool is_failed_sync(const struct event *e)
 
 /* Starts, advances or closes the VM's incident for one change of phase. */
 static void on_transition(struct history *history, struct guest *guest,
-                          const struct event *e)
+                          const struct kmr_history_event *e)
 {
     if (equals(e->from, "ADOPTING") || equals(e->to, "ADOPTING")) {
         /* A restart of kemarid is no incident, but may reveal the owner. */
@@ -571,28 +584,18 @@ GPtrArray *kmr_ctl_incident_group(const GArray *events, uint64_t now_us)
     };
 
     for (unsigned i = 0; i < events->len; i++) {
-        const struct kmr_history_event *record =
+        const struct kmr_history_event *e =
             &g_array_index(events, struct kmr_history_event, i);
-        struct event e = {
-            .record = record,
-            .vm = record->vm,
-            .node = record->node,
-            .from = record->from,
-            .to = record->to,
-            .reason = record->reason,
-            .object = record->object,
-            .when = kmr_ctl_incident_seconds(record),
-            .onset = (double)kmr_history_line_onset_us(record) / 1e6,
-        };
 
-        if (kmr_history_line_is_new_subject(e.from)) {
-            add_cluster_event(&history, &e);
-        } else if (is_phase_change(&e)) {
+        if (kmr_history_line_is_new_subject(e->from)) {
+            add_cluster_event(&history, e);
+        } else if (is_phase_change(e)) {
             on_transition(&history,
-                          get_state(history.guests, e.vm, sizeof(struct guest)),
-                          &e);
-        } else if (!equals(e.from, "bitmap")) {
-            add_notice(&history, &e);
+                          get_state(history.guests, e->vm,
+                                    sizeof(struct guest)),
+                          e);
+        } else if (!equals(e->from, "bitmap")) {
+            add_notice(&history, e);
         }
     }
     add_outages(&history, events, now_us);
