@@ -34,8 +34,10 @@
 #define prop kmr_ctl_cib_prop
 
 struct question {
-    int argc;
-    const char *const *argv;
+    /* The caller passes these, and each may be "". */
+    const char *action, *config, *disks;
+    /* These have node names from Pacemaker's notification, between spaces. */
+    const char *to_start, *to_stop, *to_promote, *promoted, *unpromoted;
 
     const xmlNode *cib, *node, *primitive;
     GArray *requirements;
@@ -43,35 +45,29 @@ struct question {
     bool is_action; /* Pacemaker asks, and not kemarid on its own. */
 };
 
-static const char *arg(const struct question *q, const char *name)
-{
-    return kmr_ipc_value(q->argc, q->argv, name);
-}
-
 /* ---- Pacemaker's plan, from the node lists of its notifications ---- */
 
-static bool is_listed(const struct question *q, const char *list,
-                      const xmlNode *node)
+static bool is_listed(const char *list, const xmlNode *node)
 {
-    g_auto(GStrv) names = g_strsplit(arg(q, list), " ", -1);
+    g_auto(GStrv) names = g_strsplit(list, " ", -1);
 
     return g_strv_contains((const char *const *)names, prop(node, "uname"));
 }
 
 static bool promotes_another(const struct question *q)
 {
-    return arg(q, "promote-nodes")[0] != '\0' &&
-           !is_listed(q, "promote-nodes", q->node);
+    return q->to_promote[0] != '\0' && !is_listed(q->to_promote, q->node);
 }
 
 /* Returns true if another node has an instance after this transition. */
 static bool others_stay(const struct question *q)
 {
     KMR_CTL_EACH_CHILD(node, q->node->parent) {
-        if (node != q->node && (is_listed(q, "start-nodes", node) ||
-                                (!is_listed(q, "stop-nodes", node) &&
-                                 (is_listed(q, "unpromoted-nodes", node) ||
-                                  is_listed(q, "promoted-nodes", node))))) {
+        bool is_active =
+            is_listed(q->unpromoted, node) || is_listed(q->promoted, node);
+        bool stays = is_active && !is_listed(q->to_stop, node);
+
+        if (node != q->node && (stays || is_listed(q->to_start, node))) {
             return true;
         }
     }
@@ -82,7 +78,7 @@ static bool others_stay(const struct question *q)
 static bool may_leave(const struct question *q)
 {
     return q->promotable && q->quorate &&
-           (arg(q, "stop-nodes")[0] == '\0' || others_stay(q));
+           (q->to_stop[0] == '\0' || others_stay(q));
 }
 
 /* ---- Requests ---- */
@@ -115,10 +111,11 @@ static enum kmr_end shutdown_request(const struct question *q)
     if (all) {
         return KMR_END_CLUSTER_SHUTDOWN;
     }
-    return (q->is_action && !may_leave(q)) ||
-                   g_get_real_time() / G_USEC_PER_SEC > since + SHUTDOWN_WAIT_S
-               ? KMR_END_NODE_SHUTDOWN
-               : KMR_END_NONE;
+    if ((q->is_action && !may_leave(q)) ||
+        g_get_real_time() / G_USEC_PER_SEC > since + SHUTDOWN_WAIT_S) {
+        return KMR_END_NODE_SHUTDOWN;
+    }
+    return KMR_END_NONE;
 }
 
 /*
@@ -227,11 +224,11 @@ static bool is_reconfigured(const struct question *q)
     const char *disks = kmr_ctl_cib_value(q->primitive, set, "disks", NULL);
 
     /* Rules can give each node another value. A typo is no request. */
-    return config[0] != '\0' && arg(q, "config")[0] != '\0' &&
+    return config[0] != '\0' && q->config[0] != '\0' &&
            !kmr_xml_find(q->primitive,
                          "@template | instance_attributes/rule") &&
-           (strcmp(config, arg(q, "config")) != 0 ||
-            strcmp(disk_mode(disks), disk_mode(arg(q, "disks"))) != 0) &&
+           (strcmp(config, q->config) != 0 ||
+            strcmp(disk_mode(disks), disk_mode(q->disks)) != 0) &&
            could_boot(config, disk_mode(disks),
                       kmr_ctl_cib_value(q->primitive, set, "origin", NULL));
 }
@@ -332,8 +329,8 @@ static const char *decide_nonpromotable(const struct question *q)
 
 static const char *decide_promotable(const struct question *q)
 {
-    bool demotes = strcmp(arg(q, "action"), "demote") == 0;
-    bool restarts = is_listed(q, "start-nodes", q->node);
+    bool demotes = strcmp(q->action, "demote") == 0;
+    bool restarts = is_listed(q->to_start, q->node);
 
     if (q->quorate && demotes && promotes_another(q)) {
         return "leave";
@@ -353,10 +350,11 @@ static const char *decide_promotable(const struct question *q)
         !has_welcome_standby(q)) {
         return "stay";
     }
-    return is_sent_away(q) || (is_listed(q, "stop-nodes", q->node) &&
-                               !restarts && others_stay(q))
-               ? "leave"
-               : "stay";
+    if (is_sent_away(q) ||
+        (is_listed(q->to_stop, q->node) && !restarts && others_stay(q))) {
+        return "leave";
+    }
+    return "stay";
 }
 
 static const char *decide(struct question *q)
@@ -384,8 +382,18 @@ static const char *decide(struct question *q)
 
 const char *kmr_ctl_verdict(int argc, const char *const *argv)
 {
-    struct question q = { .argc = argc, .argv = argv };
-    const char *node = arg(&q, "node"), *instance = arg(&q, "resource");
+    struct question q = {
+        .action = kmr_ipc_value(argc, argv, "action"),
+        .config = kmr_ipc_value(argc, argv, "config"),
+        .disks = kmr_ipc_value(argc, argv, "disks"),
+        .to_start = kmr_ipc_value(argc, argv, "start-nodes"),
+        .to_stop = kmr_ipc_value(argc, argv, "stop-nodes"),
+        .to_promote = kmr_ipc_value(argc, argv, "promote-nodes"),
+        .promoted = kmr_ipc_value(argc, argv, "promoted-nodes"),
+        .unpromoted = kmr_ipc_value(argc, argv, "unpromoted-nodes"),
+    };
+    const char *node = kmr_ipc_value(argc, argv, "node");
+    const char *instance = kmr_ipc_value(argc, argv, "resource");
     g_autofree char *resource = g_strndup(instance, strcspn(instance, ":"));
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {
         .timeout_ms = TOOL_TIMEOUT_MS
@@ -406,8 +414,8 @@ const char *kmr_ctl_verdict(int argc, const char *const *argv)
         return NULL;
     }
     q.primitive = kmr_ctl_cib_primitive(cluster.config, resource);
-    q.promotable = strcmp(arg(&q, "promotable"), "0") != 0;
+    q.promotable = strcmp(kmr_ipc_value(argc, argv, "promotable"), "0") != 0;
     q.quorate = !kmr_ctl_cib_is_false(prop(q.cib, "have-quorum"));
-    q.is_action = arg(&q, "action")[0] != '\0';
+    q.is_action = q.action[0] != '\0';
     return decide(&q);
 }
