@@ -51,6 +51,7 @@ struct filter {
     uint64_t out_bytes;
 };
 
+/* Records `err` unless `condition` holds. Returns false after any error. */
 static bool require(struct filter *f, bool condition, int err)
 {
     if (!f->err && !condition) {
@@ -76,6 +77,7 @@ static void put(struct filter *f, const void *data, size_t bytes)
     }
 }
 
+/* A number is big-endian, so its `bytes` are the last ones of a uint64_t. */
 static uint64_t get_number(struct filter *f, size_t bytes)
 {
     uint64_t big_endian = 0;
@@ -231,13 +233,14 @@ static void skip_reference(struct filter *f)
 {
     char name[NAME_BYTES];
 
-    require(f, get_number(f, 5) >> 32 == SECTION_FULL, -EBADMSG);
+    require(f, get_number(f, 1) == SECTION_FULL, -EBADMSG);
+    get_number(f, 4); /* the ID */
     get_name(f, name);
     require(f, strcmp(name, REFERENCE) == 0, -EBADMSG);
-    get_number(f, 8);
-    get_name(f, name);
-    get_name(f, name);
-    get_number(f, 5);
+    get_number(f, 8);  /* the instance and the version */
+    get_name(f, name); /* the holder's path */
+    get_name(f, name); /* its secret */
+    get_number(f, 5);  /* the footer */
 }
 
 static void put_main_block(struct filter *f)
@@ -291,7 +294,8 @@ static int filter_stream(struct filter *f)
 
     require(f, copy_number(f, 8) == MAGIC_AND_VERSION, -EBADMSG);
     while (!f->err && type != SECTION_END) {
-        switch (type = copy_number(f, 1)) {
+        type = copy_number(f, 1);
+        switch (type) {
         case SECTION_CONFIGURATION:
             copy(f, copy_number(f, 4));
             break;
@@ -312,7 +316,10 @@ static int filter_stream(struct filter *f)
         }
     }
     copy_devices(f);
-    return f->err || fflush(f->stream->out) == 0 ? f->err : -errno;
+    if (!f->err && fflush(f->stream->out) != 0) {
+        return -errno;
+    }
+    return f->err;
 }
 
 int kmr_ctl_ram_stream_split(const struct kmr_ctl_ram_stream *stream,

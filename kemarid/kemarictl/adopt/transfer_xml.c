@@ -92,10 +92,12 @@ kmr_err kmr_ctl_transfer_xml_write_head(const char *vm, xmlDoc *live, FILE *out)
     err = fseek(out, sizeof(*head), SEEK_SET) == 0
               ? write_xml(fileno(out), head, live)
               : -errno;
-    return err ? kmr_ctl_fail(err,
-                              "cannot save %s in " KMR_SAVED_STATE_DIR ": %s",
-                              vm, strerror(-err))
-               : 0;
+    if (err) {
+        return kmr_ctl_fail(err,
+                            "cannot save %s in " KMR_SAVED_STATE_DIR ": %s", vm,
+                            strerror(-err));
+    }
+    return 0;
 }
 
 int kmr_ctl_transfer_xml_copy_head(FILE *in, FILE *out)
@@ -103,10 +105,11 @@ int kmr_ctl_transfer_xml_copy_head(FILE *in, FILE *out)
     g_autofree struct head *head = g_new(struct head, 1);
 
     errno = ENODATA;
-    return fread(head, sizeof(*head), 1, in) == 1 &&
-                   fwrite(head, sizeof(*head), 1, out) == 1
-               ? 0
-               : -errno;
+    if (fread(head, sizeof(*head), 1, in) != 1 ||
+        fwrite(head, sizeof(*head), 1, out) != 1) {
+        return -errno;
+    }
+    return 0;
 }
 
 /*

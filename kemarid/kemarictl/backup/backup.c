@@ -225,10 +225,11 @@ static kmr_err copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
     TRY(copy_all(vm->name, NULL, path, link));
     TRY(kmr_ctl_vm_refresh(&after));
     /* Pacemaker does not know of our lock. Each boot changes the record. */
-    return after.generation == before.generation && !after.primary[0] &&
-                   !after.unmanaged[0]
-               ? 0
-               : kmr_ctl_fail(-EAGAIN, "it was started meanwhile");
+    if (after.generation != before.generation || after.primary[0] ||
+        after.unmanaged[0]) {
+        return kmr_ctl_fail(-EAGAIN, "it was started meanwhile");
+    }
+    return 0;
 }
 
 static kmr_err copy_running(const struct kmr_ctl_operation *op,

@@ -25,10 +25,11 @@ kmr_err kmr_ctl_backup_label_check_text(const char *text)
             -EINVAL,
             "a label must be one line of UTF-8, without control characters");
     }
-    return kmr_ctl_backup_store_is_name(text)
-               ? kmr_ctl_fail(-EINVAL,
-                              "a label must not look like a backup's name")
-               : 0;
+    if (kmr_ctl_backup_store_is_name(text)) {
+        return kmr_ctl_fail(-EINVAL,
+                            "a label must not look like a backup's name");
+    }
+    return 0;
 }
 
 /* Returns the name of the newest backup with this label, or NULL. */
@@ -51,12 +52,13 @@ kmr_err kmr_ctl_backup_label_check_free(const char *store, const char *text,
 {
     const char *owner = find(store, text);
 
-    return !owner || g_strcmp0(owner, name) == 0
-               ? 0
-               : kmr_ctl_fail(-EEXIST,
-                              "%s has the label '%s' already; choose "
-                              "another, or remove it with --unlabel",
-                              owner, text);
+    if (owner && g_strcmp0(owner, name) != 0) {
+        return kmr_ctl_fail(-EEXIST,
+                            "%s has the label '%s' already; choose "
+                            "another, or remove it with --unlabel",
+                            owner, text);
+    }
+    return 0;
 }
 
 kmr_err kmr_ctl_backup_label_resolve(const char *store, const char *text,
@@ -98,9 +100,11 @@ kmr_err kmr_ctl_backup_label_verify(const char *store, const char *name)
     }
     int err = kmr_ctl_backup_store_verify(store, name);
 
-    return err ? kmr_ctl_fail(err, "%s; choose another backup with --from",
-                              kmr_ctl_last_error())
-               : 0;
+    if (err) {
+        return kmr_ctl_fail(err, "%s; choose another backup with --from",
+                            kmr_ctl_last_error());
+    }
+    return 0;
 }
 
 kmr_err kmr_ctl_backup_label_set(const char *store, const char *name,
@@ -114,7 +118,8 @@ kmr_err kmr_ctl_backup_label_set(const char *store, const char *name,
                                       kmr_ctl_text("%s\n", text));
     }
     kmr_ctl_root_dir_remove(path, KMR_CTL_BACKUP_LABEL);
-    return access(file, F_OK) == 0
-               ? kmr_ctl_fail(-EIO, "cannot remove %s", file)
-               : 0;
+    if (access(file, F_OK) == 0) {
+        return kmr_ctl_fail(-EIO, "cannot remove %s", file);
+    }
+    return 0;
 }

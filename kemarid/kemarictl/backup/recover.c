@@ -191,9 +191,10 @@ static kmr_err parse(struct kmr_ctl_operation *op)
     struct recovery *recovery = op->state;
 
     if (!name) {
-        return kmr_ctl_command_flag(op->args, "--new-macs")
-                   ? kmr_ctl_fail(-EINVAL, "--new-macs needs --as")
-                   : 0;
+        if (kmr_ctl_command_flag(op->args, "--new-macs")) {
+            return kmr_ctl_fail(-EINVAL, "--new-macs needs --as");
+        }
+        return 0;
     }
     recovery->vm = kmr_ctl_keep(kmr_vm_id(name), g_free);
     op->vm.name = recovery->vm;

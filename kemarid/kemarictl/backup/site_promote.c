@@ -94,13 +94,15 @@ static kmr_err require_peer_idle(const struct kmr_ctl_site *site)
     bool held = false;
 
     QUIETLY(kmr_ctl_site_ticket_held(site->ticket, true, &held));
-    return held ? kmr_ctl_fail(
-                      -EBUSY,
-                      "the other site is up, and holds the ticket; run there: "
-                      "kemarictl site demote %s (or, if its disks are lost: "
-                      "booth revoke %s)",
-                      site->vm, site->ticket)
-                : 0;
+    if (held) {
+        return kmr_ctl_fail(
+            -EBUSY,
+            "the other site is up, and holds the ticket; run there: "
+            "kemarictl site demote %s (or, if its disks are lost: "
+            "booth revoke %s)",
+            site->vm, site->ticket);
+    }
+    return 0;
 }
 
 static kmr_err check_takeover(struct kmr_ctl_operation *op, const char *from)
@@ -124,8 +126,8 @@ static kmr_err check_takeover(struct kmr_ctl_operation *op, const char *from)
             "demotion.",
             kmr_ctl_last_error());
     }
-    return err ? err
-               : kmr_ctl_site_disks_match(&op->vm, copy->store, copy->name);
+    TRY(err);
+    return kmr_ctl_site_disks_match(&op->vm, copy->store, copy->name);
 }
 
 /* This site's disks have the newest data, unless the peer has taken over. */

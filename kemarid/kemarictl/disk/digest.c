@@ -78,10 +78,11 @@ bool kmr_ctl_digest_equal(uint64_t stamp, uint64_t other)
 
 static int check_stamp(int fd, const char *stamp)
 {
-    return kmr_imagewatch_stat(KMR_CTL_FD_PATH(fd)).stamp ==
-                   g_ascii_strtoull(stamp, NULL, 16)
-               ? 0
-               : -ESTALE;
+    if (kmr_imagewatch_stat(KMR_CTL_FD_PATH(fd)).stamp ==
+        g_ascii_strtoull(stamp, NULL, 16)) {
+        return 0;
+    }
+    return -ESTALE;
 }
 
 /* kemarid names a file that has left its path by a descriptor of its QEMU. */

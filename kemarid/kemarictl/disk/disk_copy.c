@@ -189,10 +189,11 @@ static kmr_err seek(struct side *side, struct extent *extent, uint64_t offset)
                          offset, callback, 0) < 0) {
         return fail(side, "read");
     }
-    return advance(extent, offset)
-               ? 0
-               : kmr_ctl_fail(-EPROTO, "%s reports no block status",
-                              name_of(side));
+    if (!advance(extent, offset)) {
+        return kmr_ctl_fail(-EPROTO, "%s reports no block status",
+                            name_of(side));
+    }
+    return 0;
 }
 
 static bool is_zero(const struct side *side)

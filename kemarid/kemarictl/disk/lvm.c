@@ -128,16 +128,17 @@ kmr_err kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
 
     snprintf(space.name, sizeof(space.name), "%s%s%s", volume->group,
              thin ? "/" : "", volume->pool);
-    const char *select =
-        kmr_ctl_text("%s=\"%s\"",
-                     thin ? "segtype=thin-pool && lv_full_name" : "vg_name",
-                     space.name);
-
-    TRY(thin ? report("lvs",
-                      "vg_extent_size,lv_size,data_percent,metadata_percent,"
-                      "zero,lv_when_full",
-                      select, &row)
-             : report("vgs", "vg_extent_size,vg_free", select, &row));
+    if (thin) {
+        TRY(report("lvs",
+                   "vg_extent_size,lv_size,data_percent,metadata_percent,"
+                   "zero,lv_when_full",
+                   kmr_ctl_text("segtype=thin-pool && lv_full_name=\"%s\"",
+                                space.name),
+                   &row));
+    } else {
+        TRY(report("vgs", "vg_extent_size,vg_free",
+                   kmr_ctl_text("vg_name=\"%s\"", space.name), &row));
+    }
     space.extent_bytes = bytes_of(row, "vg_extent_size");
     if (space.extent_bytes == 0) {
         return kmr_ctl_fail(-ENOENT, "there is no %s %s; create it",
@@ -168,9 +169,11 @@ static kmr_err mark_blank(uint64_t stamp)
     const char *name = kmr_ctl_text(BLANK_MARK, stamp);
     int err = kmr_file_replace(STATE_DIR, name, "");
 
-    return err ? kmr_ctl_error_file("write",
-                                    kmr_ctl_text(STATE_DIR "/%s", name), err)
-               : 0;
+    if (err) {
+        return kmr_ctl_error_file("write", kmr_ctl_text(STATE_DIR "/%s", name),
+                                  err);
+    }
+    return 0;
 }
 
 bool kmr_ctl_lvm_is_blank(uint64_t stamp)
@@ -202,13 +205,15 @@ kmr_err kmr_ctl_lvm_create(const struct kmr_ctl_lvm_volume *volume,
     if (access(path, F_OK) == 0) {
         TRY(lvm(KMR_ARGV("lvremove", "--yes", path), NULL));
     }
-    TRY(lvm(volume->pool[0]
-                ? KMR_ARGV("lvcreate", "--yes", "--name", draft,
-                           "--virtualsize", size, "--thinpool", volume->pool,
-                           group)
-                : KMR_ARGV("lvcreate", "--yes", "--name", draft, "--size", size,
-                           "--wipesignatures=y", group),
-            NULL));
+    if (volume->pool[0]) {
+        TRY(lvm(KMR_ARGV("lvcreate", "--yes", "--name", draft, "--virtualsize",
+                         size, "--thinpool", volume->pool, group),
+                NULL));
+    } else {
+        TRY(lvm(KMR_ARGV("lvcreate", "--yes", "--name", draft, "--size", size,
+                         "--wipesignatures=y", group),
+                NULL));
+    }
     TRY(mark_blank(stamp(path)));
     return lvm(KMR_ARGV("lvrename", group, draft, volume->name), NULL);
 }

@@ -83,14 +83,19 @@ kmr_err kmr_ctl_nvram_file_read(const char *path, char **ret_image)
 {
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
     g_autofree char *last = NULL;
-    int err = MIN(fd, 0);
 
+    if (fd < 0) {
+        return kmr_ctl_error_file("read", path, fd);
+    }
     /* Two equal reads are a state that the file has really had. */
-    for (int i = 0; !err && i < READS_MAX; i++) {
+    for (int i = 0; i < READS_MAX; i++) {
         g_autofree char *image = NULL;
+        int err = read_once(fd, &image);
 
-        err = read_once(fd, &image);
-        if (!err && g_strcmp0(image, last) == 0) {
+        if (err) {
+            return kmr_ctl_error_file("read", path, err);
+        }
+        if (g_strcmp0(image, last) == 0) {
             /* A boot prefers the file, so it must not fall behind a copy. */
             if (fdatasync(fd) != 0 && errno != EINVAL && errno != EROFS) {
                 return kmr_ctl_error_file("flush", path, -errno);
@@ -101,7 +106,7 @@ kmr_err kmr_ctl_nvram_file_read(const char *path, char **ret_image)
         g_free(last);
         last = g_steal_pointer(&image);
     }
-    return kmr_ctl_error_file("read", path, err ? err : -EAGAIN);
+    return kmr_ctl_error_file("read", path, -EAGAIN);
 }
 
 static int replace(int directory, const char *name, const GByteArray *data)

@@ -423,9 +423,10 @@ static kmr_err link_old_file(const struct kmr_ctl_restore_image *image)
     int dir = image->directory;
 
     if (linkat(dir, image->name, dir, kept, 0) != 0 || fsync(dir) != 0) {
-        return errno == ENOENT
-                   ? 0
-                   : kmr_ctl_error_file("keep", image->path, -errno);
+        if (errno == ENOENT) {
+            return 0;
+        }
+        return kmr_ctl_error_file("keep", image->path, -errno);
     }
     printf("the old data is kept in %s%s\n", image->path, image->suffix);
     return 0;

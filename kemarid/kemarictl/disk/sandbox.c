@@ -46,10 +46,11 @@ static int exit_status(pid_t pid)
 {
     int status;
 
-    return TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) == pid &&
-                   WIFEXITED(status)
-               ? WEXITSTATUS(status)
-               : FAILED;
+    if (TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) == pid &&
+        WIFEXITED(status)) {
+        return WEXITSTATUS(status);
+    }
+    return FAILED;
 }
 
 /* Without its supervisor, the tool cannot even load its libraries. */

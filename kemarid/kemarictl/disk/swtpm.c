@@ -33,10 +33,13 @@ static kmr_err read_file(const char *path, GBytes **ret_state)
         *ret_state = NULL;
         return 0;
     }
-    ssize_t len = fd < 0 ? -1 : read(fd, data, STATE_MAX_BYTES);
+    if (fd < 0) {
+        return kmr_ctl_error_file("read", path, fd);
+    }
+    ssize_t len = read(fd, data, STATE_MAX_BYTES);
 
     if (len < 0) {
-        return kmr_ctl_error_file("read", path, fd < 0 ? fd : -errno);
+        return kmr_ctl_error_file("read", path, -errno);
     }
     *ret_state = g_bytes_new(data, (size_t)len);
     return 0;
@@ -50,7 +53,6 @@ static kmr_err write_file(const char *path, GBytes *state)
     g_autoptr(GError) error = NULL;
     /* swtpm's user has to pass through the directories. */
     mode_t mask = umask(0022);
-    int err = 0;
 
     g_mkdir_with_parents(directory, 0711);
     umask(mask);
@@ -62,11 +64,15 @@ static kmr_err write_file(const char *path, GBytes *state)
         return kmr_ctl_fail(-EIO, "%s", error->message);
     }
     /* Each of the directories may be new. */
-    while (!err && g_str_has_prefix(name, KMR_SWTPM_DIR)) {
+    while (g_str_has_prefix(name, KMR_SWTPM_DIR)) {
         *strrchr(name, '/') = '\0';
-        err = kmr_file_sync(name);
+        int err = kmr_file_sync(name);
+
+        if (err) {
+            return kmr_ctl_error_file("flush", name, err);
+        }
     }
-    return err ? kmr_ctl_error_file("flush", name, err) : 0;
+    return 0;
 }
 
 kmr_err kmr_ctl_swtpm_read(const char *uuid, GBytes **ret_state)
@@ -107,10 +113,11 @@ static char *read_mark(const char *uuid)
 {
     char *mark;
 
-    return g_file_get_contents(kmr_ctl_text(CACHE_MARK, uuid), &mark, NULL,
-                               NULL)
-               ? mark
-               : g_strdup("");
+    if (g_file_get_contents(kmr_ctl_text(CACHE_MARK, uuid), &mark, NULL,
+                            NULL)) {
+        return mark;
+    }
+    return g_strdup("");
 }
 
 static kmr_err write_mark(const char *uuid, const char *mark)

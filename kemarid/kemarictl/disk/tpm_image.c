@@ -71,10 +71,11 @@ static bool is_zero(const char *data, size_t len)
 /* Returns the path, or NULL if the image is not a file. */
 static const char *file_of(const struct kmr_ctl_disk *disk)
 {
-    return disk->kind == KMR_CTL_DISK_FILE &&
-                   !g_str_has_prefix(disk->path, "/dev/")
-               ? disk->path
-               : NULL;
+    if (disk->kind == KMR_CTL_DISK_FILE &&
+        !g_str_has_prefix(disk->path, "/dev/")) {
+        return disk->path;
+    }
+    return NULL;
 }
 
 kmr_err kmr_ctl_tpm_image_read(const struct kmr_ctl_disk *disk,

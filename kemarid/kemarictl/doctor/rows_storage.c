@@ -32,14 +32,14 @@ static void check_pool(struct kmr_ctl_facts *facts, const char ***seen,
     g_autofree char *error = NULL;
     int err = QUIETLY(kmr_ctl_lvm_find(path, &volume));
 
-    if (err == -ENODEV || (!err && !volume.pool[0])) {
-        return;
-    }
-    if (!err &&
-        !is_first(seen, kmr_ctl_text("%s/%s", volume.group, volume.pool))) {
+    if (err == -ENODEV) {
         return;
     }
     if (!err) {
+        if (!volume.pool[0] ||
+            !is_first(seen, kmr_ctl_text("%s/%s", volume.group, volume.pool))) {
+            return;
+        }
         err = CATCH(&error, kmr_ctl_lvm_space(&volume, &pool));
     }
     if (err) {

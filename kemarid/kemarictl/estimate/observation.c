@@ -64,12 +64,13 @@ static kmr_err read_counters(const char *vm, struct counters *ret_counters)
     }
     ret_counters->text = kmr_ctl_keep(text, g_free);
     ret_counters->time_s = (double)kmr_now_us() / 1e6;
-    return count_of(ret_counters, "state.state") == VIR_DOMAIN_RUNNING
-               ? 0
-               : kmr_ctl_fail(-ESRCH,
-                              "%s is not running; an estimate needs the "
-                              "guest under its usual load",
-                              vm);
+    if (count_of(ret_counters, "state.state") != VIR_DOMAIN_RUNNING) {
+        return kmr_ctl_fail(-ESRCH,
+                            "%s is not running; an estimate needs the "
+                            "guest under its usual load",
+                            vm);
+    }
+    return 0;
 }
 
 /* Returns the growth of a counter per second. `both` is the older one first. */

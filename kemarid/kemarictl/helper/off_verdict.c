@@ -94,10 +94,11 @@ const char *kmr_ctl_off_verdict(const char *vm, const char *node,
         return NULL;
     }
     if (strcmp(cause, "request") == 0) {
-        return KMR_CTL_CLUSTER_CHANGE(&cluster,
-                                      kmr_ctl_on_poweroff_request_reboot, vm)
-                   ? NULL
-                   : "none";
+        if (KMR_CTL_CLUSTER_CHANGE(&cluster, kmr_ctl_on_poweroff_request_reboot,
+                                   vm) != 0) {
+            return NULL;
+        }
+        return "none";
     }
     if (kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CIB) != 0) {
         return NULL;

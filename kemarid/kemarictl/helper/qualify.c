@@ -21,18 +21,20 @@ static int request_main(const struct kmr_ctl_args *)
     g_autofree char *out = NULL, *error = NULL;
     const char *argv[KMR_IPC_ARGS_MAX];
     size_t count = 0;
-    int code;
 
-    while (count < KMR_IPC_ARGS_MAX &&
-           (argv[count] = json_string_value(json_array_get(words, count)))) {
-        count++;
+    for (; count < KMR_IPC_ARGS_MAX; count++) {
+        argv[count] = json_string_value(json_array_get(words, count));
+        if (!argv[count]) {
+            break;
+        }
     }
     if (count == 0 || count != json_array_size(words)) {
         fputs("kemarictl request: expected a JSON array of strings on stdin\n",
               stderr);
         return KMR_CTL_USAGE;
     }
-    code = kmr_ipc_call((int)count, argv, REQUEST_WAIT_MS, &out, &error);
+    int code = kmr_ipc_call((int)count, argv, REQUEST_WAIT_MS, &out, &error);
+
     if (code != 0) {
         fprintf(stderr, "%s\n",
                 code < 0 ? kmr_ctl_client_strerror(code) : error);

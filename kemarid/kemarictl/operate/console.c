@@ -245,9 +245,8 @@ static bool wants_input(const struct console *console)
 static kmr_err relay(struct console *console, int signals)
 {
     uint64_t due_ms = 0;
-    int err = 0;
 
-    while (!err && !console->done) {
+    while (!console->done) {
         struct pollfd fds[] = {
             { .fd = signals, .events = POLLIN },
             { .fd = wants_input(console) ? STDIN_FILENO : -1,
@@ -265,11 +264,11 @@ static kmr_err relay(struct console *console, int signals)
         }
         console->done |= fds[0].revents != 0;
         if (!console->done && kmr_now_ms() >= due_ms) {
-            err = follow(console);
+            TRY(follow(console));
             due_ms = kmr_now_ms() + POLL_MS;
         }
     }
-    return err;
+    return 0;
 }
 
 /* A signal stays pending until the terminal is restored, and then acts. */

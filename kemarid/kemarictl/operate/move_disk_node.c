@@ -225,9 +225,10 @@ static kmr_err get_origin(struct task *task)
         return kmr_ctl_fail(-ENOENT, "there is no link %s%s", task->new,
                             BACK_SUFFIX);
     }
-    return access(task->out, F_OK) == 0
-               ? 0
-               : kmr_ctl_error_file("find", task->out, -errno);
+    if (access(task->out, F_OK) != 0) {
+        return kmr_ctl_error_file("find", task->out, -errno);
+    }
+    return 0;
 }
 
 static kmr_err get_moved(struct task *task)

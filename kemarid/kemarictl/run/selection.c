@@ -6,10 +6,9 @@
 #include <unistd.h>
 
 #include "kemarictl/run/operation.h"
-#include "kemarictl/util/json.h"
 
 /* Appends the VMs that the command selects now, unless `names` has them. */
-static kmr_err select_more(const struct kmr_ctl_args *args, json_t *names)
+static kmr_err select_more(const struct kmr_ctl_args *args, GPtrArray *names)
 {
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
 
@@ -17,14 +16,14 @@ static kmr_err select_more(const struct kmr_ctl_args *args, json_t *names)
                                                KMR_CTL_CLUSTER_STATUS));
     TRY(kmr_ctl_cluster_require(&cluster, KMR_CTL_CLUSTER_STATUS));
     KMR_INFO_EACH(pair, cluster.status->pairs) {
-        json_auto_t *name = json_string(pair->name);
         KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = pair->name };
 
         /* The operation reports a damaged record. */
         QUIETLY(kmr_ctl_vm_view(&vm, &cluster));
-        if (!kmr_ctl_json_contains(names, name) &&
+        if (!g_ptr_array_find_with_equal_func(names, pair->name, g_str_equal,
+                                              NULL) &&
             args->command->selects(args, &vm)) {
-            json_array_append(names, name);
+            g_ptr_array_add(names, g_strdup(pair->name));
         }
     }
     return 0;
@@ -37,12 +36,13 @@ static kmr_err select_more(const struct kmr_ctl_args *args, json_t *names)
  */
 static int run_all(const struct kmr_ctl_args *args)
 {
-    json_auto_t *names = json_array();
-    int err = select_more(args, names), worst = KMR_CTL_SUCCESS;
+    g_autoptr(GPtrArray) names = g_ptr_array_new_with_free_func(g_free);
+    int worst = KMR_CTL_SUCCESS;
     bool halt = false;
 
-    for (size_t i = 0; !err && i < json_array_size(names); i++) {
-        const char *name = json_string_value(json_array_get(names, i));
+    TRY(kmr_ctl_error_report_call(select_more(args, names)));
+    for (unsigned i = 0; i < names->len; i++) {
+        const char *name = names->pdata[i];
 
         if (halt) {
             fprintf(stderr, "%s is skipped after that failure\n", name);
@@ -51,16 +51,16 @@ static int run_all(const struct kmr_ctl_args *args)
 
             worst = MAX(worst, status);
         }
-        if (i + 1 == json_array_size(names)) {
-            err = select_more(args, names);
+        if (i + 1 == names->len) {
+            TRY(kmr_ctl_error_report_call(select_more(args, names)));
         }
     }
     /* A cron job would mail this line from each idle node. */
-    if (!err && json_array_size(names) == 0 && isatty(STDOUT_FILENO)) {
+    if (names->len == 0 && isatty(STDOUT_FILENO)) {
         printf("Nothing was done: %s --all applies to no VM now.\n",
                args->command->name);
     }
-    return err ? kmr_ctl_error_report_call(err) : worst;
+    return worst;
 }
 
 int kmr_ctl_selection_run(const struct kmr_ctl_args *args)

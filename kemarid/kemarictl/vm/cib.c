@@ -18,9 +18,11 @@ xmlNode *kmr_ctl_cib_primitive(const xmlNode *config, const char *id)
 
 kmr_err kmr_ctl_cib_require(const xmlNode *config)
 {
-    return config ? 0
-                  : kmr_ctl_fail(-EHOSTDOWN,
-                                 "Pacemaker's configuration cannot be read");
+    if (!config) {
+        return kmr_ctl_fail(-EHOSTDOWN,
+                            "Pacemaker's configuration cannot be read");
+    }
+    return 0;
 }
 
 kmr_err kmr_ctl_cib_remove(xmlNode *config, const char *id)

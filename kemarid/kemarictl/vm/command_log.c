@@ -41,11 +41,12 @@ static const char *login_name(void)
 /* A label that cannot be changed is no failed backup, and alerts nobody. */
 static const char *subject_of(const struct kmr_ctl_args *args)
 {
-    return strcmp(args->command->name, "backup") == 0 &&
-                   (kmr_ctl_command_value(args, "--unlabel") ||
-                    kmr_ctl_command_value(args, "--from"))
-               ? "label"
-               : args->command->name;
+    if (strcmp(args->command->name, "backup") == 0 &&
+        (kmr_ctl_command_value(args, "--unlabel") ||
+         kmr_ctl_command_value(args, "--from"))) {
+        return "label";
+    }
+    return args->command->name;
 }
 
 static bool is_scheduled(void)

@@ -108,9 +108,10 @@ void kmr_ctl_definition_cleanup(struct kmr_ctl_definition **definition)
 /* A name becomes part of XPaths, IDs and paths. */
 static kmr_err check_name(const char *vm)
 {
-    return kmr_text_is_name(vm)
-               ? 0
-               : kmr_ctl_fail(-EINVAL, "%s is not a valid VM name", vm);
+    if (!kmr_text_is_name(vm)) {
+        return kmr_ctl_fail(-EINVAL, "%s is not a valid VM name", vm);
+    }
+    return 0;
 }
 
 /* ---- Reading ---- */

@@ -79,9 +79,10 @@ kmr_err kmr_ctl_protection_check_resource(struct kmr_ctl_vm *vm)
             "%s is not a promotable resource; run: kemarictl protect %s", name,
             name);
     case KMR_CTL_TARGET_UNKNOWN:
-        return vm->pair->present
-                   ? 0
-                   : kmr_ctl_fail(-ENOENT, "no such VM: %s", name);
+        if (vm->pair->present) {
+            return 0;
+        }
+        return kmr_ctl_fail(-ENOENT, "no such VM: %s", name);
     case KMR_CTL_TARGET_PROMOTABLE:
         break;
     }
@@ -123,9 +124,11 @@ static kmr_err check_usable(const struct kmr_ctl_vm *vm)
         printf("Warning: %s\n", fault);
         return 0;
     }
-    return *fault ? kmr_ctl_fail(-ENETDOWN, "%s is in sync, but %s", vm->name,
-                                 fault)
-                  : 0;
+    if (*fault) {
+        return kmr_ctl_fail(-ENETDOWN, "%s is in sync, but %s", vm->name,
+                            fault);
+    }
+    return 0;
 }
 
 /* ---- Waiting for a standby ---- */

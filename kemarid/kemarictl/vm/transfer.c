@@ -89,9 +89,10 @@ static kmr_err load(struct kmr_ctl_transfer *transfer)
 
     TRY(kmr_ctl_format_check_json(path, json, FORMAT_VERSION));
     if (!json) {
-        return access(path, F_OK) != 0 && errno == ENOENT
-                   ? 0
-                   : kmr_ctl_fail(-EIO, "cannot read %s: %s", path, error.text);
+        if (access(path, F_OK) != 0 && errno == ENOENT) {
+            return 0;
+        }
+        return kmr_ctl_fail(-EIO, "cannot read %s: %s", path, error.text);
     }
     if (!read_step(json, &transfer->step)) {
         return kmr_ctl_fail(-EIO, "cannot read %s: it has no known step", path);
@@ -125,9 +126,11 @@ kmr_err kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer)
     } while ((err == -ENOSPC || err == -EDQUOT) &&
              kmr_ctl_transfer_goes_back(transfer) &&
              kmr_ctl_undo_space_spend(transfer->vm));
-    return err ? kmr_ctl_fail(err, "cannot write " FILE_PATH ": %s",
-                              transfer->vm, strerror(-err))
-               : 0;
+    if (err) {
+        return kmr_ctl_fail(err, "cannot write " FILE_PATH ": %s", transfer->vm,
+                            strerror(-err));
+    }
+    return 0;
 }
 
 kmr_err kmr_ctl_transfer_enter(struct kmr_ctl_transfer *transfer,
