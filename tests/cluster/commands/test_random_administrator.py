@@ -49,7 +49,7 @@ def session(lab, tally, on_failure):
     return session
 
 
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(24 * max(STEPS, 75))
 @pytest.mark.seeds(full=2)
 def test_random_steps(session, seed, record_property):
     if path := os.environ.get("KEMARI_STEPS"):

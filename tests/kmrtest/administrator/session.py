@@ -16,7 +16,7 @@ from kmrtest.administrator.other_site import OtherSite
 from kmrtest.administrator.removal import Neighbors, Removal
 from kmrtest.administrator.step import CONSENT, Step
 from kmrtest.administrator.world import (RECOVERED, Places, World, disks_in,
-                                         image_at, settled, vm_id)
+                                         image_at, settled, stalls, vm_id)
 from kmrtest.lab import cluster, pair
 from kmrtest.lab.ledger import NODES
 from kmrtest.wait import wait_for
@@ -189,9 +189,7 @@ class Session:
 
         No rival changes data, so the model has only the first to follow.
         """
-        def is_stalled():
-            return not World(self.places).is_busy()
-
+        is_stalled = functools.partial(stalls, self.places)
         if step.rival:
             return terminal.run_both(step, step.rival, step.lag_ms, is_stalled)
         return [terminal.run(step, is_stalled)]

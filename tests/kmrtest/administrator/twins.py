@@ -29,8 +29,7 @@ def race(places, common, *nodes):
         pair.shell(node, f"rm -rf {DIRECTORY}; mkdir {DIRECTORY}")
     first, second = (_definition(places, node, common, nodes[0])
                      for node in nodes)
-    results = terminal.run_both(first, second, 0,
-                                lambda: not World(places).is_busy())
+    results = terminal.run_both(first, second, 0, lambda silence_s: False)
     world = World(places)
     removal.check_unique(world)
     for vm in world.definitions.keys() & {f"twin-{node}" for node in nodes}:

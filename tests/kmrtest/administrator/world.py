@@ -21,11 +21,14 @@ from kmrtest.lab.ledger import BOOTED_ADDRESS, NODES, TIMEOUT_S
 from kmrtest.wait import wait_for
 
 ROOT = "root.qcow2"
-POLL_S = 0.25  # A look takes about 40 ms of CPU time.
+POLL_S = 0.25
+PAUSE_MAX_S = 1  # Looks that are slow leave the CPU to the lab for longer.
 # Pacemaker is idle for a moment between two transitions, and before the first.
 QUIET_S = 0.5
 # A VM that lacks a guest or a standby for so long will not get one by itself.
 STALL_S = 3
+# On a busy machine, a command may work for so long without a word.
+SLOW_S = 30
 OPEN = "(open)"
 DEFINITION = "kemari-definition-"
 SERVICE, SERVICE_FILE = "mailer", "/run/mailer.state"
@@ -365,6 +368,13 @@ class World:
             each["open"] for each in self.replicas)
 
 
+def stalls(places, silence_s):
+    """Tells whether a silent command waits for something that will not come."""
+    world = World(places)
+    lacks_standby = world.enabled and world.qemus and not world.protected
+    return (lacks_standby or silence_s > SLOW_S) and not world.is_busy()
+
+
 def settled(places, previous=None):
     """Waits until nothing happens by itself any more, and returns the World."""
     outline, progressed, active = previous and previous.outline(), 0, 0
@@ -387,4 +397,11 @@ def settled(places, previous=None):
         stalled = began - progressed > STALL_S
         return (stalled or world.is_as_configured()) and world
 
-    return wait_for("the cluster to settle", look, TIMEOUT_S, POLL_S)
+    def look_sparingly():
+        began = time.monotonic()
+        world = look()
+        if not world:
+            time.sleep(min(2 * (time.monotonic() - began), PAUSE_MAX_S))
+        return world
+
+    return wait_for("the cluster to settle", look_sparingly, TIMEOUT_S, POLL_S)
