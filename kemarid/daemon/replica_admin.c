@@ -484,6 +484,13 @@ static bool may_force_boot(const struct kmr_vm *vm,
     } else if (node) {
         reply(client, FAILED, "refused: the VM still has a QEMU process on %s",
               node);
+    } else if (vm->daemon->config.vote_only &&
+               vm->pair.consensus.record.replicated) {
+        /* The record would name this node as the only one with the data. */
+        reply(client, FAILED,
+              "refused: this node only votes, and has no replica; choose one "
+              "from `kemarictl status %s`, and run the command on its host",
+              vm->pair.vm);
     } else if (vm->pair.disks.replicated && kmr_local_replica_in_use(vm)) {
         reply(client, FAILED, "refused: %s is in use by another process",
               kmr_local_replica_in_use(vm));

@@ -133,9 +133,14 @@ static kmr_err run_virsh(const char *const *args, const char *input,
     g_auto(GStrv) argv = join(KMR_ARGV("virsh", "--quiet", "--connect",
                                        kmr_ctl_program_libvirt_uri()),
                               args);
+    int err = kmr_ctl_program_run((const char *const *)argv, input, timeout_ms,
+                                  ret_out);
 
-    return kmr_ctl_program_run((const char *const *)argv, input, timeout_ms,
-                               ret_out);
+    if (err == -ENOENT && kmr_ctl_settings()->vote_only) {
+        return kmr_ctl_fail(err, "this needs libvirt, but this node only "
+                                 "votes; run the command on a host");
+    }
+    return err;
 }
 
 bool kmr_ctl_program_virsh_mistakes(const char *name)

@@ -7,6 +7,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/scratch.h"
+#include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/pacemaker.h"
 
@@ -56,6 +57,12 @@ kmr_err kmr_ctl_drained_check(const char *vm, const char *node)
 {
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster now = {};
 
+    if (kmr_ctl_settings()->vote_only) {
+        return kmr_ctl_fail(-EREMOTE,
+                            "%s could not run on %s, which only votes; run "
+                            "this command on a host",
+                            vm, node);
+    }
     if (kmr_ctl_drained_is_announced(node)) {
         return kmr_ctl_fail(
             -EBUSY,

@@ -26,7 +26,7 @@ kmr_err kmr_ctl_drained_cancel(const char *node);
 /* Returns true while kmr_ctl_drained_cancel() waits, on any node. */
 bool kmr_ctl_drained_is_canceled(const char *node);
 
-/* Fails if `node` is being drained, or is in Pacemaker's standby mode. */
+/* Fails if `node`, which is this one, only votes, or is or gets drained. */
 kmr_err kmr_ctl_drained_check(const char *vm, const char *node);
 
 #endif

@@ -60,6 +60,18 @@ def test_voter_learns_the_id_of_a_resource(vm):
     guest.delete()
 
 
+def test_voter_cannot_be_chosen_for_its_data(vm):
+    ledger.assemble()
+    guest = ledger.LedgerVM("web")
+    guest.deploy()
+    guest.stop()
+    for command in "force-boot web --accept-data-loss", "release web":
+        pair.assert_kemarictl(VOTER, command, 1, "only votes")
+    guest.kemarictl("node1", "start")
+    guest.stop()
+    guest.delete()
+
+
 def test_upgrade_ignores_its_emulator(lab):
     configure.kemarid(VOTER, "[engine]", "emulator = /none")
     pair.assert_kemarictl("node1", "upgrade --all", 0)
