@@ -308,6 +308,34 @@ def test_each_problem_has_an_identifier(cluster):
     assert all(problems)
 
 
+def findings():
+    report = json.loads(kemarictl("doctor", "--here", "--output-as=json"))
+    return {each.get("id"): str(each) for each in report["findings"]}
+
+
+def add_to_vm0(xml):
+    run("cibadmin", "--modify", "--allow-create", "--scope=resources",
+        "--xml-text", f"<primitive id='vm0'>{xml}</primitive>")
+
+
+def test_utilization_of_a_clone(cluster):
+    cluster(pair())
+    add_to_vm0("<utilization id='u'><nvpair id='c' name='cpu' value='2'/>"
+               "<nvpair id='m' name='hv_memory' value='512'/></utilization>")
+    assert "clone-utilization" not in findings()
+    run("crm_attribute", "--name=placement-strategy", "--update=balanced")
+    assert "pcs resource utilization vm0 cpu= hv_memory=" in findings()[
+        "clone-utilization"]
+
+
+def test_advice_keeps_the_time_to_shut_down(cluster):
+    cluster(pair())
+    add_to_vm0("<operations><op id='d' name='demote' interval='0' "
+               "timeout='20min' on-fail='fence'/></operations>")
+    assert "op demote timeout=1200s op stop timeout=120s" in findings()[
+        "on-fail-set"]
+
+
 def test_survey_has_only_the_members_of_its_task(cluster):
     """kemarid lays them over its own."""
     cluster(pair(network={"bridges": ["br-gone"]}))

@@ -8,6 +8,7 @@
 
 #include "common/file.h"
 #include "core/migration.h"
+#include "core/text.h"
 #include "kemarictl/doctor/rows.h"
 #include "kemarictl/vm/cib_rule.h"
 #include "kemarictl/vm/vm_resource.h"
@@ -62,6 +63,18 @@ static void check_definition(struct kmr_ctl_facts *facts,
     }
 }
 
+/* pcs replaces a whole operation, so the advice has to repeat its timeout. */
+static const char *restate(const xmlNode *primitive, const char *action,
+                           unsigned default_s)
+{
+    unsigned seconds = kmr_ctl_cib_seconds(
+        kmr_ctl_xml_str(primitive, "operations/op[@name='%s']/@timeout",
+                        action));
+
+    return kmr_ctl_text("op %s timeout=%us", action,
+                        seconds && seconds != G_MAXUINT ? seconds : default_s);
+}
+
 /* Unlike pcs, crmsh 4 does not copy the actions from the agent's metadata. */
 static void check_operations(struct kmr_ctl_facts *facts,
                              const xmlNode *primitive)
@@ -84,7 +97,10 @@ static void check_operations(struct kmr_ctl_facts *facts,
     /* The agent does not override a value that the administrator has set. */
     if (kmr_xml_find(primitive, "operations/op[@name='demote' or "
                                 "@name='stop'][@on-fail!='block']")) {
-        KMR_CTL_UNMET(facts, .row = "on-fail-set", .name = id);
+        KMR_CTL_UNMET(facts, .row = "on-fail-set", .name = id,
+                      .wanted = kmr_ctl_text("%s %s",
+                                             restate(primitive, "demote", 240),
+                                             restate(primitive, "stop", 120)));
     }
 }
 
@@ -155,6 +171,30 @@ static void check_clone(struct kmr_ctl_facts *facts, const xmlNode *primitive)
     }
 }
 
+/* An adoption by release 0.3 has copied it from the former resource. */
+static void check_utilization(struct kmr_ctl_facts *facts,
+                              const xmlNode *primitive)
+{
+    const char **removals = NULL;
+
+    if (!is_promotable(primitive) ||
+        !kmr_ctl_cib_places_by_utilization(facts->config)) {
+        return;
+    }
+    KMR_XML_EACH(name, primitive, "utilization/nvpair[@value!='0']/@name") {
+        const char *word = kmr_ctl_xml_str(name, ".");
+
+        if (!kmr_text_is_name(word)) {
+            word = kmr_ctl_keep(g_shell_quote(word), g_free);
+        }
+        KMR_CTL_APPEND(removals, kmr_ctl_text("%s=", word));
+    }
+    if (removals) {
+        KMR_CTL_UNMET(facts, .name = kmr_ctl_cib_prop(primitive, "id"),
+                      .wanted = kmr_ctl_facts_join(removals, " "));
+    }
+}
+
 const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
     /* The node has no pcs, so the commands of [crmsh](crmsh.md) apply. */
     {
@@ -207,8 +247,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
         .severity = KMR_CTL_SEVERITY_WARNING,
         .cause = "{name} has an on-fail setting with which a drain can end "
                  "before the guest has left",
-        .command = "pcs resource update {name} op demote timeout=240s op stop "
-                   "timeout=120s",
+        .command = "pcs resource update {name} {wanted}",
     },
     /* Its `kemari-migration` is unknown. */
     {
@@ -247,6 +286,17 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
         .check_resource = check_clone,
         .cause = "Pacemaker may move or stop {name} needlessly",
         .command = "pcs resource meta {name} {wanted}",
+    },
+    /* It is promotable and has a utilization, which Pacemaker uses. */
+    {
+        .id = "clone-utilization",
+        .topic = "resources",
+        .severity = KMR_CTL_SEVERITY_WARNING,
+        .check_resource = check_utilization,
+        .cause = "the utilization of {name} counts on every host, so Pacemaker "
+                 "may stop other resources for lack of room",
+        .action = "lower the capacity of its hosts instead, and run: {command}",
+        .command = "pcs resource utilization {name} {wanted}",
     },
     {},
 };

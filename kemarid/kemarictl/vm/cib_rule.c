@@ -48,6 +48,13 @@ bool kmr_ctl_cib_is_false(const char *value)
                      (const char *[]){ "false", "no", "n", "off", "0", NULL });
 }
 
+bool kmr_ctl_cib_places_by_utilization(const xmlNode *config)
+{
+    const char *strategy = kmr_ctl_cib_property(config, "placement-strategy");
+
+    return *strategy && g_ascii_strcasecmp(strategy, "default") != 0;
+}
+
 bool kmr_ctl_cib_is_stopped(const char *role)
 {
     return is_one_of(role, (const char *[]){ "Stopped", NULL });

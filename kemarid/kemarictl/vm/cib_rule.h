@@ -62,6 +62,9 @@ const char *kmr_ctl_cib_meta(const xmlNode *primitive, const char *name);
 /* Returns a cluster property in the <configuration> `config`, or "". */
 const char *kmr_ctl_cib_property(const xmlNode *config, const char *name);
 
+/* Returns true if the placement-strategy makes Pacemaker use utilizations. */
+bool kmr_ctl_cib_places_by_utilization(const xmlNode *config);
+
 /* These accept each spelling of a role that Pacemaker does. */
 bool kmr_ctl_cib_is_stopped(const char *role);
 bool kmr_ctl_cib_is_promoted(const char *role);

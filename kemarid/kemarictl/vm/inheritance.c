@@ -110,12 +110,8 @@ static const char *keep_shutdown_time(
 static const char *drop_utilization(const struct heir *heir,
                                     const struct kmr_ctl_former_setting *)
 {
-    const char *strategy =
-        kmr_ctl_cib_property(kmr_xml_find(heir->clone,
-                                          "ancestor::configuration"),
-                             "placement-strategy");
-
-    if (!*strategy || g_ascii_strcasecmp(strategy, "default") == 0) {
+    if (!kmr_ctl_cib_places_by_utilization(
+            kmr_xml_find(heir->clone, "ancestor::configuration"))) {
         return "a clone would count on every host";
     }
     return "a clone would count on every host, so Pacemaker reserves NO ROOM "
