@@ -298,6 +298,22 @@ static const char *ask_guard(struct kmr_ctl_facts *facts,
     return NULL;
 }
 
+/* These commands refuse a resource that Pacemaker does not manage. */
+static const char *doubt_managed(const struct kmr_ctl_facts *facts,
+                                 const struct kmr_ctl_vm_facts *vm)
+{
+    if (!kmr_xml_findf(facts->mon,
+                       "resources//resource[@id='%s'][@managed='false']",
+                       vm->id)) {
+        return NULL;
+    }
+    auto why =
+        kmr_ctl_pacemaker_explain_unmanaged(facts->cluster, vm->primitive);
+
+    return kmr_ctl_text("Pacemaker does not manage it: %s; first run: %s",
+                        why.cause, why.command);
+}
+
 /* This is a text, so that no program takes it for the command to run. */
 static const char *qualify(const struct kmr_ctl_proposal *proposal)
 {
@@ -318,6 +334,10 @@ const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
     const char *doubt =
         command->doubt ? command->doubt(facts, proposal, &plan) : NULL;
 
+    if (!doubt &&
+        (command->effect & (KMR_CTL_BOOT | KMR_CTL_RESTART | KMR_CTL_KILL))) {
+        doubt = doubt_managed(facts, proposal->vm);
+    }
     if (doubt) {
         return doubt;
     }
@@ -356,7 +376,8 @@ void kmr_ctl_advice_judge_choices(struct kmr_ctl_facts *facts,
 }
 
 const char *kmr_ctl_advice_find_constraint(struct kmr_ctl_facts *facts,
-                                           const struct kmr_ctl_vm_facts *vm)
+                                           const struct kmr_ctl_vm_facts *vm,
+                                           const char **ret_awaited)
 {
     KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
     struct kmr_ctl_evidence evidence = { .cluster = lend_cluster(facts),
@@ -367,5 +388,6 @@ const char *kmr_ctl_advice_find_constraint(struct kmr_ctl_facts *facts,
     if (QUIETLY(kmr_ctl_evidence_gather(&evidence)) != 0 || !evidence.boots) {
         return NULL;
     }
+    *ret_awaited = evidence.boots[0]->awaited;
     return evidence.boots[0]->constraint;
 }

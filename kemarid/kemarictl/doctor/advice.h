@@ -49,8 +49,12 @@ const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
 void kmr_ctl_advice_judge_choices(struct kmr_ctl_facts *facts,
                                   const struct kmr_ctl_vm_facts *vm);
 
-/* Returns the ID of the constraint that keeps `vm` from booting, or NULL. */
+/*
+ * Returns the ID of the constraint that keeps `vm` from booting, or NULL. With
+ * that, it gets the `awaited` of guard/evidence.h.
+ */
 const char *kmr_ctl_advice_find_constraint(struct kmr_ctl_facts *facts,
-                                           const struct kmr_ctl_vm_facts *vm);
+                                           const struct kmr_ctl_vm_facts *vm,
+                                           const char **ret_awaited);
 
 #endif

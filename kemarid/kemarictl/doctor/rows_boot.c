@@ -128,10 +128,16 @@ static void check_constraints(struct kmr_ctl_facts *facts,
         kmr_ctl_condition_found(facts, "node-not-fenced", NULL)) {
         return;
     }
-    const char *constraint = kmr_ctl_advice_find_constraint(facts, vm);
+    const char *awaited = NULL;
+    const char *constraint =
+        kmr_ctl_advice_find_constraint(facts, vm, &awaited);
 
-    if (constraint) {
-        KMR_CTL_UNMET(facts, .name = constraint);
+    if (awaited) {
+        KMR_CTL_UNMET(facts, .name = constraint, .wanted = awaited);
+    } else if (constraint) {
+        KMR_CTL_UNMET(facts, .name = constraint,
+                      .wanted = "to lift that, run: ",
+                      .advice = KMR_CTL_ADVICE_DELETE_CONSTRAINT);
     }
 }
 
@@ -165,8 +171,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_boot[] = {
         .explains = KMR_CTL_PLIGHT_DOWN,
         .check_vm = check_constraints,
         .cause = "the constraint {name} holds it back",
-        .action = "start what it waits for; or else run: {command}",
-        .advice = KMR_CTL_ADVICE_DELETE_CONSTRAINT,
+        .action = "{wanted}{command}",
     },
     /*
      * Other guests or programs use the

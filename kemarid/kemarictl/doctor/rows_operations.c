@@ -2,7 +2,6 @@
 /* The causes for which neither kemarid nor Pacemaker is free to act. */
 #include "kemarictl/doctor/rows.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/vm/cib_rule.h"
 
 static void check_responsive(struct kmr_ctl_facts *facts)
 {
@@ -40,35 +39,18 @@ static void check_unmanaged_domain(struct kmr_ctl_facts *facts,
     }
 }
 
-/*
- * The command names the element that has the option. `pcs resource manage` only
- * deletes it there, and so would not override the defaults.
- */
+/* Other rows report the maintenance of a node, or of the cluster. */
 static void check_managed(struct kmr_ctl_facts *facts,
                           const struct kmr_ctl_vm_facts *vm)
 {
     if (!vm->down || !vm->primitive) {
         return;
     }
-    bool in_maintenance =
-        kmr_ctl_cib_is_true(kmr_ctl_cib_meta(vm->primitive, "maintenance"));
-    const char *option = in_maintenance ? "maintenance" : "is-managed";
-    const char *owner = kmr_ctl_xml_str(
-        vm->primitive,
-        "ancestor-or-self::*[meta_attributes/nvpair/@name='%s'][1]/@id",
-        option);
-    const char *id = *owner ? owner : vm->id;
+    auto why =
+        kmr_ctl_pacemaker_explain_unmanaged(facts->cluster, vm->primitive);
 
-    if (in_maintenance) {
-        KMR_CTL_UNMET(facts, .name = id,
-                      .command =
-                          kmr_ctl_text("pcs resource meta %s maintenance=false",
-                                       id));
-    } else if (kmr_ctl_cib_is_false(kmr_ctl_cib_meta(vm->primitive, option))) {
-        KMR_CTL_UNMET(facts, .name = id,
-                      .command =
-                          kmr_ctl_text("pcs resource meta %s is-managed=true",
-                                       id));
+    if (why.owner) {
+        KMR_CTL_UNMET(facts, .name = why.owner, .command = why.command);
     }
 }
 

@@ -29,6 +29,8 @@ struct kmr_ctl_boot {
     struct kmr_ctl_boot_host **hosts;
     const struct kmr_ctl_fate *fate; /* NULL if the scheduler was not asked */
     const char *constraint;          /* the one that prevents it, or NULL */
+    /* What that waits for, and what to do about it. This may be NULL. */
+    const char *awaited;
     /* A failing attempt there would upset other resources. This may be NULL. */
     const struct kmr_ctl_boot_host *decoy;
 };

@@ -5,6 +5,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/guard/boot_hosts.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/cib_rule.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/task.h"
 
@@ -338,6 +339,64 @@ static kmr_err prepare_boots(struct kmr_ctl_evidence *evidence,
     return 0;
 }
 
+static const char *describe_awaited(const struct kmr_ctl_evidence *evidence,
+                                    const xmlNode *primitive)
+{
+    const char *id = kmr_ctl_cib_prop(primitive, "id");
+    const struct kmr_info_pair *pair = pair_of(evidence, id);
+
+    if (pair) {
+        return kmr_ctl_text("it waits for %s; see: kemarictl status %s",
+                            pair->name, pair->name);
+    }
+    if (!kmr_ctl_cib_is_stopped(kmr_ctl_cib_meta(primitive, "target-role"))) {
+        return kmr_ctl_text("it waits for %s; see why with: pcs status", id);
+    }
+    const char *disabled = kmr_ctl_xml_str(
+        primitive,
+        "ancestor-or-self::*[meta_attributes/nvpair/@name='target-role'][1]"
+        "/@id");
+
+    return kmr_ctl_text("it waits for %s; run: pcs resource enable %s", id,
+                        *disabled ? disabled : id);
+}
+
+/*
+ * Without such a constraint, the guest would boot without its storage, or while
+ * it runs at another site. So its deletion is no remedy.
+ */
+static const char *find_awaited(const struct kmr_ctl_evidence *evidence,
+                                const struct stage *stage,
+                                const struct kmr_ctl_boot *boot)
+{
+    const xmlNode *config = kmr_xml_child(stage->cib, "configuration");
+    const xmlNode *constraint =
+        kmr_xml_findf(config, "constraints/*[@id='%s']", boot->constraint);
+
+    if (kmr_xml_is(constraint, "rsc_ticket")) {
+        return kmr_ctl_text("it waits for the ticket %s, which another site "
+                            "may have",
+                            kmr_ctl_cib_prop(constraint, "ticket"));
+    }
+    KMR_XML_EACH(name, constraint,
+                 "self::*[not(starts-with(@score, '-'))]/@*[name()='first' or "
+                 "name()='with-rsc'] | self::*[not(starts-with(@score, '-'))]"
+                 "[not(self::rsc_location)]/*/resource_ref/@id") {
+        KMR_XML_EACH(primitive, config,
+                     "resources//primitive[ancestor-or-self::*/@id='%s']",
+                     kmr_ctl_xml_str(name, ".")) {
+            auto fate =
+                kmr_ctl_schedule_fate(stage->fates,
+                                      kmr_ctl_cib_prop(primitive, "id"));
+
+            if (fate != boot->fate && !kmr_ctl_schedule_runs(fate)) {
+                return describe_awaited(evidence, primitive);
+            }
+        }
+    }
+    return NULL;
+}
+
 static void find_boots(struct kmr_ctl_evidence *evidence,
                        const struct stage *stage)
 {
@@ -349,6 +408,9 @@ static void find_boots(struct kmr_ctl_evidence *evidence,
             kmr_ctl_boot_hosts_able(boot)) {
             boot->constraint =
                 kmr_ctl_schedule_blame(stage->cib, id, kmr_ctl_schedule_runs);
+        }
+        if (boot->constraint) {
+            boot->awaited = find_awaited(evidence, stage, boot);
         }
     }
 }

@@ -33,14 +33,6 @@ static const char *explain_wait(const struct kmr_info_pair *pair)
     return kmr_ctl_text("%s; see: kemarictl status %s", reason, pair->name);
 }
 
-static bool names_image(const struct kmr_ctl_domain *domain,
-                        const struct kmr_info_redefined_disk *wanted)
-{
-    auto disk = domain ? kmr_ctl_domain_disk(domain, wanted->disk) : NULL;
-
-    return disk && g_strcmp0(disk->path, wanted->current) == 0;
-}
-
 static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
                                     const struct kmr_ctl_boot *boot)
 {
@@ -51,18 +43,17 @@ static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
     if (!evidence->cluster->status->quorate) {
         return "this node has no quorum; start more nodes, and try again";
     }
-    /* The plan itself puts the data and the definition in order. */
+    const char *stray = kmr_ctl_pair_status_stray_disk(pair, boot->domain);
+
+    /*
+     * The plan itself puts the data in order, but would fill other images than
+     * those of a guest that still runs.
+     */
     if (effect->node) {
-        return NULL;
+        return *pair->primary.node && boot->domain ? stray : NULL;
     }
-    KMR_INFO_EACH(disk, pair->redefined_disks) {
-        /* The status may be seconds older than the definition. */
-        if (!names_image(boot->domain, disk)) {
-            return kmr_ctl_text("the data of its disk %s is in %s, which its "
-                                "definition does not name; put that back "
-                                "with: kemarictl edit %s",
-                                disk->disk, disk->current, effect->vm);
-        }
+    if (stray) {
+        return stray;
     }
     if (*pair->unmanaged_on) {
         return kmr_ctl_text("it runs outside Kemari on %s; see: kemarictl "
@@ -112,6 +103,10 @@ static const char *find_scheduler_obstacle(const struct kmr_ctl_boot *boot)
     if (boot->decoy) {
         return kmr_ctl_text("Pacemaker would clear %s for it, but %s",
                             boot->decoy->node, boot->decoy->obstacle);
+    }
+    if (boot->awaited) {
+        return kmr_ctl_text("because of the constraint %s, %s",
+                            boot->constraint, boot->awaited);
     }
     if (boot->constraint) {
         return kmr_ctl_text("the constraint %s holds it back; to lift that, "

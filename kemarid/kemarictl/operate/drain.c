@@ -23,6 +23,8 @@
 #define STALL_MS 300000u /* The agent gives up after two minutes. */
 #define POLL_MS 1000u
 #define SETTLE_MS 60000u
+#define TRANSIENT_STANDBY \
+    "status/node_state[@uname='%s']//nvpair[@name='standby']"
 
 static kmr_err load(struct kmr_ctl_cluster *cluster, const char *node)
 {
@@ -225,6 +227,9 @@ static kmr_err run_cancel(struct kmr_ctl_operation *op)
         }
     }
     kmr_ctl_drain_cancel_moves(op);
+    if (kmr_xml_findf(cluster->cib, TRANSIENT_STANDBY, node)) {
+        TRY(kmr_ctl_cluster_end_transient_standby(node));
+    }
     TRY(KMR_CTL_CLUSTER_CHANGE(cluster, leave_standby_mode, node));
     if (g_str_equal(state, "standby") || g_str_equal(state, "online")) {
         printf("%s is back in service\n", node);

@@ -74,9 +74,11 @@ kmr_err kmr_ctl_drain_check(const struct kmr_ctl_cluster *cluster,
     }
     if (g_str_equal(kmr_ctl_pacemaker_node_state(cluster, node),
                     "maintenance")) {
-        return kmr_ctl_fail(
-            -EBUSY,
-            "Pacemaker moves nothing in maintenance mode; end that first");
+        auto why = kmr_ctl_pacemaker_explain_maintenance(cluster, node);
+
+        return kmr_ctl_fail(-EBUSY,
+                            "Pacemaker moves nothing while %s; first run: %s",
+                            why.cause, why.command);
     }
     KMR_INFO_EACH(pair, cluster->status->pairs) {
         const char *obstacle = find_obstacle(cluster, pair, node);

@@ -12,6 +12,7 @@
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/changed_replica.h"
 #include "kemarictl/vm/constraints.h"
+#include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 
 #define FORCE_TIMEOUT_MS 600000u
@@ -157,6 +158,12 @@ static const char *kill_guest(struct kmr_ctl_vm *vm, const char *node)
     }
     if (!vm->resource.active || !vm->resource.managed) {
         return NULL;
+    }
+    const char *unfenced = kmr_ctl_pacemaker_explain_unfenced(&vm->cluster);
+
+    if (unfenced) {
+        return kmr_ctl_text("Pacemaker cannot finish the stop while %s",
+                            unfenced);
     }
     return kmr_ctl_text("waiting for Pacemaker to finish the stop; if the "
                         "storage hangs%s%s, that lasts until it returns, or "

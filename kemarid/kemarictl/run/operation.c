@@ -54,6 +54,12 @@ kmr_err kmr_ctl_operation_lock(struct kmr_ctl_operation *op)
 
     TRY(take_lock(op, op->vm.name));
     TRY(kmr_ctl_vm_update(&op->vm));
+    /* The real command would get no lock. */
+    if (op->dry_run && !op->vm.status->quorate) {
+        return kmr_ctl_fail(
+            -ENOLINK,
+            "this node has no quorum; start more nodes, and try again");
+    }
     unfinished->running &= !op->lock;
     if (unfinished->running ||
         unfinished->kind & ~(command->finishes | command->tolerates)) {

@@ -512,6 +512,14 @@ kmr_err kmr_ctl_cluster_cleanup(const char *id)
                                NULL, CHANGE_TIMEOUT_MS, NULL);
 }
 
+kmr_err kmr_ctl_cluster_end_transient_standby(const char *node)
+{
+    return kmr_ctl_program_run(KMR_ARGV("crm_attribute", "--node", node,
+                                        "--lifetime=reboot", "--name=standby",
+                                        "--delete"),
+                               NULL, CHANGE_TIMEOUT_MS, NULL);
+}
+
 kmr_err kmr_ctl_cluster_reprobe(const char *id, const char *node)
 {
     return kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh",

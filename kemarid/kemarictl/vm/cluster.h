@@ -145,6 +145,9 @@ kmr_err kmr_ctl_cluster_drop_status(const char *xpath);
 /* Makes Pacemaker forget the failures of the resource `id`. */
 kmr_err kmr_ctl_cluster_cleanup(const char *id);
 
+/* Ends a standby mode that was set only until the next reboot of `node`. */
+kmr_err kmr_ctl_cluster_end_transient_standby(const char *node);
+
 /* Makes Pacemaker probe the resource `id` again on `node`, or on all nodes. */
 kmr_err kmr_ctl_cluster_reprobe(const char *id, const char *node);
 

@@ -53,6 +53,82 @@ bool kmr_ctl_pacemaker_is_down(const struct kmr_ctl_cluster *cluster,
                         "self::*[@online='false' or @shutdown='true']");
 }
 
+const char *kmr_ctl_pacemaker_explain_unfenced(
+    const struct kmr_ctl_cluster *cluster)
+{
+    KMR_XML_EACH(name, cluster->mon,
+                 "nodes/node[@unclean='true'][@online='false']/@name") {
+        const char *node = kmr_ctl_xml_str(name, ".");
+        auto member = KMR_INFO_FIND(cluster->status->members, name, node);
+
+        /* Until it has elected a DC, Pacemaker takes each node for unclean. */
+        if (!member || !member->corosync) {
+            return kmr_ctl_text("%s is lost and not fenced; boot it, or if it "
+                                "is certainly off, run: pcs stonith confirm %s",
+                                node, node);
+        }
+    }
+    return NULL;
+}
+
+/*
+ * The command names the element that has the option. `pcs resource manage` only
+ * deletes it there, and so would not override the defaults.
+ */
+static struct kmr_ctl_unmanaged blame_option(const xmlNode *primitive,
+                                             const char *option,
+                                             const char *wanted)
+{
+    const char *owner = kmr_ctl_xml_str(
+        primitive,
+        "ancestor-or-self::*[meta_attributes/nvpair/@name='%s'][1]/@id",
+        option);
+
+    if (!*owner) {
+        owner = kmr_ctl_xml_str(primitive, "@id");
+    }
+    return (struct kmr_ctl_unmanaged){
+        .cause = kmr_ctl_text("%s has the option %s", owner, option),
+        .command =
+            kmr_ctl_text("pcs resource meta %s %s=%s", owner, option, wanted),
+        .owner = owner,
+    };
+}
+
+struct kmr_ctl_unmanaged kmr_ctl_pacemaker_explain_maintenance(
+    const struct kmr_ctl_cluster *cluster, const char *node)
+{
+    if (kmr_xml_find(cluster->mon,
+                     "summary/cluster_options[@maintenance-mode='true']")) {
+        return (struct kmr_ctl_unmanaged){
+            .cause = "the cluster is in maintenance mode",
+            .command = "pcs property set maintenance-mode=false",
+        };
+    }
+    if (*node) {
+        return (struct kmr_ctl_unmanaged){
+            .cause = kmr_ctl_text("%s is in maintenance mode", node),
+            .command = kmr_ctl_text("pcs node unmaintenance %s", node),
+        };
+    }
+    return (struct kmr_ctl_unmanaged){ .cause = "a failed action may block it",
+                                       .command = "pcs status" };
+}
+
+struct kmr_ctl_unmanaged kmr_ctl_pacemaker_explain_unmanaged(
+    const struct kmr_ctl_cluster *cluster, const xmlNode *primitive)
+{
+    if (kmr_ctl_cib_is_true(kmr_ctl_cib_meta(primitive, "maintenance"))) {
+        return blame_option(primitive, "maintenance", "false");
+    }
+    if (kmr_ctl_cib_is_false(kmr_ctl_cib_meta(primitive, "is-managed"))) {
+        return blame_option(primitive, "is-managed", "true");
+    }
+    return kmr_ctl_pacemaker_explain_maintenance(
+        cluster,
+        kmr_ctl_xml_str(cluster->mon, "nodes/node[@maintenance='true']/@name"));
+}
+
 bool kmr_ctl_pacemaker_lacks_fencing(const struct kmr_ctl_cluster *cluster)
 {
     return kmr_xml_find(cluster->mon,

@@ -35,6 +35,28 @@ const char *kmr_ctl_pacemaker_node_state(const struct kmr_ctl_cluster *cluster,
 bool kmr_ctl_pacemaker_is_down(const struct kmr_ctl_cluster *cluster,
                                const char *node);
 
+/*
+ * Returns a scratch text with a lost node that Pacemaker has yet to fence, and
+ * with what to do. Without such a node, it returns NULL.
+ */
+const char *kmr_ctl_pacemaker_explain_unfenced(
+    const struct kmr_ctl_cluster *cluster);
+
+/* Why Pacemaker leaves a resource alone. The texts are scratch values. */
+struct kmr_ctl_unmanaged {
+    const char *cause;
+    const char *command; /* It ends that, or shows more. */
+    const char *owner;   /* the resource whose option it is, or NULL */
+};
+
+/* Explains that by the maintenance of the cluster, or else of `node` or "". */
+struct kmr_ctl_unmanaged kmr_ctl_pacemaker_explain_maintenance(
+    const struct kmr_ctl_cluster *cluster, const char *node);
+
+/* Explains that for the <primitive> of a VM that is not managed. */
+struct kmr_ctl_unmanaged kmr_ctl_pacemaker_explain_unmanaged(
+    const struct kmr_ctl_cluster *cluster, const xmlNode *primitive);
+
 /* Returns true if crm_mon says that stonith-enabled is false. */
 bool kmr_ctl_pacemaker_lacks_fencing(const struct kmr_ctl_cluster *cluster);
 

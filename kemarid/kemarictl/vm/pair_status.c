@@ -2,6 +2,8 @@
 /* Interprets the status that kemarid reports for a VM. */
 #include "kemarictl/vm/pair_status.h"
 
+#include "kemarictl/disk/domain.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/unfinished.h"
 
 #define LONG_ROUND_MS 10000
@@ -158,4 +160,21 @@ long long kmr_ctl_pair_status_unreadable_bytes(const struct kmr_info_pair *pair)
         bytes += (unsigned long long)disk->unreadable;
     }
     return (long long)bytes;
+}
+
+const char *kmr_ctl_pair_status_stray_disk(const struct kmr_info_pair *pair,
+                                           const struct kmr_ctl_domain *domain)
+{
+    KMR_INFO_EACH(stray, pair->redefined_disks) {
+        auto disk = domain ? kmr_ctl_domain_disk(domain, stray->disk) : NULL;
+
+        /* The status may be seconds older than the definition. */
+        if (!disk || g_strcmp0(disk->path, stray->current) != 0) {
+            return kmr_ctl_text("the data of its disk %s is in %s, which its "
+                                "definition does not name; put that back "
+                                "with: kemarictl edit %s",
+                                stray->disk, stray->current, pair->name);
+        }
+    }
+    return NULL;
 }

@@ -96,4 +96,13 @@ long long kmr_ctl_pair_status_unreadable_bytes(
 
 #include "kemarictl/vm/pacemaker.h"
 
+struct kmr_ctl_domain;
+
+/*
+ * Returns a scratch text if the guest's data is in an image that the optional
+ * `domain` does not name, and otherwise NULL.
+ */
+const char *kmr_ctl_pair_status_stray_disk(const struct kmr_info_pair *pair,
+                                           const struct kmr_ctl_domain *domain);
+
 #endif

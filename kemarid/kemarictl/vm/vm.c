@@ -16,6 +16,7 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/remote.h"
 #include "kemarictl/vm/domain.h"
+#include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/schedule.h"
@@ -332,6 +333,14 @@ kmr_err kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm)
                             vm->name, vm->primary, vm->primary);
     }
     TRY(require_definition(vm));
+    const char *stray =
+        kmr_ctl_pair_status_stray_disk(vm->pair, vm->definition->domain);
+
+    /* kemarid answers for the images that the guest has open. */
+    if (vm->runs_here && stray) {
+        return kmr_ctl_fail(-ESTALE, "%s could not boot on %s: %s", vm->name,
+                            vm->node, stray);
+    }
     if (vm->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
         !vm->replicated) {
         TRY(check_first_boot(vm));
@@ -356,6 +365,25 @@ kmr_err kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm)
     return vm->runs_here ? 0 : kmr_ctl_vm_check_images(vm);
 }
 
+static kmr_err require_managed(const struct kmr_ctl_vm *vm)
+{
+    if (vm->resource.managed) {
+        return 0;
+    }
+    if (!vm->has_resource) {
+        return kmr_ctl_fail(
+            -EBUSY, "%s has no Pacemaker resource; see: kemarictl start --help",
+            vm->name);
+    }
+    auto why = kmr_ctl_pacemaker_explain_unmanaged(
+        &vm->cluster,
+        kmr_ctl_vm_resource_primitive(vm->cluster.config, vm->name));
+
+    return kmr_ctl_fail(-EBUSY,
+                        "Pacemaker does not manage %s: %s; first run: %s",
+                        vm->name, why.cause, why.command);
+}
+
 kmr_err kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs)
 {
     const char *name = vm->name;
@@ -373,13 +401,8 @@ kmr_err kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs)
                 : "%s is not running; see: kemarictl status %s",
             name, name);
     }
-    if ((needs & KMR_CTL_NEEDS_RESOURCE) && !vm->resource.managed) {
-        return kmr_ctl_fail(
-            -EBUSY,
-            vm->has_resource
-                ? "Pacemaker does not manage %s; end the maintenance first"
-                : "%s has no Pacemaker resource; see: kemarictl start --help",
-            name);
+    if (needs & KMR_CTL_NEEDS_RESOURCE) {
+        TRY(require_managed(vm));
     }
     if (needs & KMR_CTL_NEEDS_SITE) {
         TRY(require_site(vm));
@@ -502,8 +525,10 @@ kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
     while (kmr_ctl_wait_next(&wait)) {
         TRY(kmr_ctl_vm_update_resource(vm));
         bool answers = QUIETLY(kmr_ctl_vm_refresh(vm)) == 0;
+        /* Pacemaker may not have noticed yet that the last guest has ended. */
+        bool is_off = answers && vm->pair->present && !vm->primary[0];
 
-        if (vm->resource.running) {
+        if (vm->resource.running && !is_off) {
             return 0;
         }
         if (answers && kmr_ctl_vm_await_hashing(vm, &wait)) {
