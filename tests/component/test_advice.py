@@ -229,6 +229,18 @@ def test_start_is_not_advised_if_the_guard_refuses(cluster):
     assert "node1: it is offline" in found["action"] and not found["command"]
 
 
+@cases("current, command", stale=(["node1"], "kemarictl start vm0"),
+       current=(["node1", "node2"], ""))
+def test_start_is_not_advised_beside_a_changed_replica(cluster, current,
+                                                       command):
+    cluster(pair(**DOWN, **replicas(*current, node1={"intact": True},
+                                    node2={"changed": True})),
+            meta="<nvpair id='r' name='target-role' value='Stopped'/>")
+    found = conditions()["vm-disabled"]
+    assert found["command"] == command
+    assert ("node2 was changed" in found["action"]) == (not command)
+
+
 def test_boot_is_not_advised_if_the_hosts_lack_a_file(cluster):
     disabled = "<nvpair id='r' name='target-role' value='Stopped'/>"
     lack = {"resource": "vm0", "kind": "file", "name": "/gone.iso"}

@@ -50,6 +50,25 @@ static const char *doubt_definition(const struct kmr_info_pair *pair)
         pair->redefined_disks[0]->current);
 }
 
+/* `start` asks which of two current replicas boots (changed_replica.h). */
+static const char *doubt_start(const struct kmr_ctl_facts *,
+                               struct kmr_ctl_proposal *proposal,
+                               struct kmr_ctl_plan *)
+{
+    const struct kmr_info_pair *pair = proposal->vm->pair;
+    const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
+
+    KMR_INFO_EACH(replica, disks->replicas) {
+        if (replica->changed && !*pair->primary.node &&
+            kmr_info_contains(disks->current, replica->node)) {
+            return kmr_ctl_text("the replica on %s was changed, so choose one "
+                                "from: kemarictl status %s",
+                                replica->node, pair->name);
+        }
+    }
+    return NULL;
+}
+
 static const char *doubt_discard(const struct kmr_ctl_facts *,
                                  struct kmr_ctl_proposal *proposal,
                                  struct kmr_ctl_plan *plan)
@@ -172,7 +191,8 @@ static const struct {
     bool overrules; /* It is safe only if the absent nodes are off. */
 } commands[] = {
     [KMR_CTL_ADVICE_START] = { .command = "kemarictl start {vm}",
-                               .effect = KMR_CTL_BOOT },
+                               .effect = KMR_CTL_BOOT,
+                               .doubt = doubt_start },
     [KMR_CTL_ADVICE_REBOOT] = { .command = "kemarictl reboot {vm}",
                                 .effect = KMR_CTL_RESTART },
     [KMR_CTL_ADVICE_RESET] = { .command = "kemarictl reset {vm}",
