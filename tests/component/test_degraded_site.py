@@ -31,7 +31,7 @@ def refusal(*words):
 
 
 def condition(identifier):
-    status = json.loads(kemarictl("status", "vm0", "--output-as=json",
+    status = json.loads(kemarictl("status", "--full", "--output-as=json",
                                   status=None))
     return next(each for each in status["pairs"][0]["diagnosis"]
                 if each["id"] == identifier)
