@@ -376,6 +376,18 @@ def test_history_of_other_images_stays():
     assert former.exists()
 
 
+def test_history_outlasts_another_vm_of_its_name():
+    leave_history("vm", serial="7")
+    kept = XML.read_text()
+    define(vda=C)
+    XML.write_text(XML.read_text().replace(UUID, UUID[:-1] + "0"))
+    assert accept()["done"]
+    close()
+    XML.write_text(kept)
+    replica = store()["replica"]
+    assert (replica["meta"]["serial"], replica["images"]) == ("7", INTACT)
+
+
 def test_history_in_use_stays():
     former = leave_history("old", open=True)
     assert "in use by the VM old" in store()["why"]

@@ -10,6 +10,8 @@
 
 #include "common/file.h"
 #include "common/format.h"
+#include "core/text.h"
+#include "hypervisor/domxml_tpm.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/scratch.h"
@@ -161,6 +163,19 @@ char **kmr_ctl_replica_history_others(const char *vm)
     return kmr_ctl_keep(g_strv_builder_end(names), (GDestroyNotify)g_strfreev);
 }
 
+const struct kmr_ctl_image *kmr_ctl_replica_history_find_disk(
+    const struct kmr_ctl_replica_history *history)
+{
+    KMR_CTL_EACH_IMAGE(image, history->images) {
+        if (image->kind == KMR_CTL_IMAGE_DISK &&
+            strcmp(image->name, KMR_DOMXML_TPM_TARGET) != 0 &&
+            (access(image->path, F_OK) == 0 || errno != ENOENT)) {
+            return image;
+        }
+    }
+    return NULL;
+}
+
 /* Returns true if `history` records an image that `domain` writes to. */
 static bool shares_image(const struct kmr_ctl_replica_history *history,
                          const struct kmr_ctl_domain *domain)
@@ -213,6 +228,25 @@ static kmr_err take(struct kmr_ctl_replica_history *history, const char *former)
     return kmr_ctl_replica_history_read(history->vm, history);
 }
 
+kmr_err kmr_ctl_replica_history_set_aside(
+    struct kmr_ctl_replica_history *history,
+    const struct kmr_ctl_domain *domain)
+{
+    auto disk = kmr_ctl_replica_history_find_disk(history);
+
+    if (!disk || history->meta.open || shares_image(history, domain)) {
+        return 0;
+    }
+    /* No VM has an ID with a plus sign. */
+    uintmax_t key = kmr_fnv1a(history->meta.vm, disk->path, strlen(disk->path));
+    const char *name = kmr_ctl_text("kept+%016jx", key);
+
+    /* An earlier history of that UUID and that image is outdated. */
+    unlink(kmr_ctl_replica_history_path(name));
+    unlink(kmr_ctl_text(STATE_DIR "/%s.mismatches", name));
+    return take(history, name);
+}
+
 kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
                                        const struct kmr_ctl_domain *domain,
                                        const char **ret_former)
@@ -240,6 +274,10 @@ kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
         if (other.meta.outdated && !other.meta.open) {
             stale = other;
         }
+    }
+    /* A history without a UUID may still be this VM's own. */
+    if (history->meta.vm != 0) {
+        TRY(kmr_ctl_replica_history_set_aside(history, domain));
     }
     /* A new UUID makes a stale replica no better. Its VM keeps the file. */
     if (stale.exists && !history->exists) {

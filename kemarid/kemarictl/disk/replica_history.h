@@ -54,6 +54,22 @@ kmr_err kmr_ctl_replica_history_save(struct kmr_ctl_replica_history *history);
 char **kmr_ctl_replica_history_others(const char *vm);
 
 /*
+ * Returns a disk of `history` that may still exist, or NULL. The TPM state image
+ * does not count, because kemarid replaces a deleted one.
+ */
+const struct kmr_ctl_image *kmr_ctl_replica_history_find_disk(
+    const struct kmr_ctl_replica_history *history);
+
+/*
+ * A new VM may get the name of one whose images were kept. If the locked
+ * `history` is of other images than those of `domain`, this gives it a name of
+ * its own, under which they find it again. `history` is then empty.
+ */
+kmr_err kmr_ctl_replica_history_set_aside(
+    struct kmr_ctl_replica_history *history,
+    const struct kmr_ctl_domain *domain);
+
+/*
  * Looks for the history of `domain` under the other names, unless the locked
  * `history` is already that. Gives it the VM's name, and gets the former one,
  * or else NULL. Fails if a QEMU uses the images under that name.

@@ -226,7 +226,8 @@ static kmr_err follow_history(struct store *store)
     const char *config = store->config;
     struct kmr_ctl_domain *domain = NULL;
 
-    if (store->history.meta.open || !*kmr_ctl_replica_history_others(vm)) {
+    if (store->history.meta.open ||
+        (!store->history.exists && !*kmr_ctl_replica_history_others(vm))) {
         return 0;
     }
     /* A node that never started the resource may have the best replica. */

@@ -9,7 +9,6 @@
 
 #include "common/file.h"
 #include "core/text.h"
-#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/replica_history.h"
 #include "kemarictl/util/json.h"
@@ -117,25 +116,13 @@ bool kmr_ctl_records_is_history_of(const char *vm, const char *uuid)
     return has_uuid(vm, uuid);
 }
 
-/*
- * Returns true if a disk that the history describes may still exist. The TPM
- * state image does not count, because kemarid replaces a deleted one.
- */
+/* Returns true if a disk that the history describes may still exist. */
 static bool has_images(const char *vm)
 {
     struct kmr_ctl_replica_history history;
 
-    if (QUIETLY(kmr_ctl_replica_history_read(vm, &history)) != 0) {
-        return true;
-    }
-    KMR_CTL_EACH_IMAGE(image, history.images) {
-        if (image->kind == KMR_CTL_IMAGE_DISK &&
-            strcmp(image->name, KMR_DOMXML_TPM_TARGET) != 0 &&
-            (access(image->path, F_OK) == 0 || errno != ENOENT)) {
-            return true;
-        }
-    }
-    return false;
+    return QUIETLY(kmr_ctl_replica_history_read(vm, &history)) != 0 ||
+           kmr_ctl_replica_history_find_disk(&history);
 }
 
 /* Sends "undefine VM" to kemarid, and notes in `reply` if that knew the VM. */
@@ -171,6 +158,19 @@ static kmr_err delete_history(const char *vm)
     return delete_files(vm, HISTORY, 0);
 }
 
+static kmr_err spare_other_images(const char *vm,
+                                  const struct kmr_ctl_domain *domain)
+{
+    KMR_CTL_SCRATCH_SCOPE;
+    struct kmr_ctl_replica_history history;
+
+    if (!domain || !kmr_ctl_records_has_history(vm)) {
+        return 0;
+    }
+    TRY(kmr_ctl_replica_history_lock(vm, LOCK_TIMEOUT_MS, &history));
+    return kmr_ctl_replica_history_set_aside(&history, domain);
+}
+
 /* The images may also have a history under a former name. */
 static kmr_err accept_here(const struct records_request *request)
 {
@@ -179,6 +179,7 @@ static kmr_err accept_here(const struct records_request *request)
     struct kmr_ctl_replica_history history;
     const char *former = NULL;
 
+    TRY(spare_other_images(request->vm, domain));
     TRY(delete_history(request->vm));
     if (!domain || !*kmr_ctl_replica_history_others(request->vm)) {
         return 0;
