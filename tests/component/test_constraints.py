@@ -69,6 +69,23 @@ def test_move_that_stops_another_guest_is_refused(cluster, kemarid_stub,
         assert f"\n[{request}]" not in kemarid_stub.output()
 
 
+def test_maintenance_does_not_hide_that_a_guest_would_stop(cluster):
+    cib = cluster(TOGETHER, db=(1, 2), app=(1, 3))
+    options = SubElement(cib.root.find(".//crm_config"),
+                         "cluster_property_set", id="for-now")
+    SubElement(options, "nvpair", id="hands-off", name="maintenance-mode",
+               value="true")
+    cib.save()
+    assert "app would be stopped" in kemarictl("handover", "db", status=1)
+
+
+def test_constraint_counts_before_the_agent_has_given_it_roles(cluster):
+    cluster(Element("rsc_colocation", {"id": "new", "rsc": "app-clone",
+                                       "with-rsc": "db-clone"},
+                    score="INFINITY"), db=(1, 2), app=(1, 3))
+    assert "app would be stopped" in kemarictl("handover", "db", status=1)
+
+
 def test_takeover_does_not_wait_for_pacemaker(cluster, kemarid_stub,
                                               fake_command, workdir):
     cluster(TOGETHER, db=(1, 2), app=(1, 3))

@@ -6,6 +6,7 @@
 #include "kemarictl/guard/boot_hosts.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/cib_rule.h"
+#include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/task.h"
 
@@ -447,6 +448,23 @@ static bool needs_scheduler(const struct kmr_ctl_evidence *evidence)
     return entangled && evidence->counts_all;
 }
 
+/* Returns a copy of the CIB as it is going to be even without the plan. */
+static xmlNode *look_ahead(const struct kmr_ctl_evidence *evidence)
+{
+    const struct kmr_ctl_plan *plan = evidence->plan;
+    xmlNode *cib = kmr_ctl_schedule_copy(evidence->cluster->cib);
+    g_autoptr(GString) unused = g_string_new(NULL);
+
+    /* The agent does this within a minute. */
+    kmr_ctl_constraints_complete(kmr_xml_child(cib, "configuration"), unused);
+    /* A maintenance only postpones what a move or a stop does to others. */
+    if (kmr_ctl_plan_find(plan, KMR_CTL_MOVE | KMR_CTL_STOPS, NULL) &&
+        !has_live_effect(plan)) {
+        kmr_ctl_schedule_end_maintenance(cib);
+    }
+    return cib;
+}
+
 kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)
 {
     const struct kmr_ctl_cluster *cluster = evidence->cluster;
@@ -463,8 +481,8 @@ kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence)
         evidence->unscheduled = "the CIB's status is unknown";
         return 0;
     }
-    struct stage anyway = { .cib = kmr_ctl_schedule_copy(cluster->cib) };
-    struct stage stage = { .cib = kmr_ctl_schedule_copy(cluster->cib) };
+    struct stage anyway = { .cib = look_ahead(evidence) };
+    struct stage stage = { .cib = kmr_ctl_schedule_copy(anyway.cib) };
 
     kmr_ctl_schedule_follow(anyway.cib, cluster->status);
     TRY(apply_changes(evidence, stage.cib));

@@ -96,6 +96,18 @@ void kmr_ctl_schedule_set_standby(xmlNode *cib, const char *node)
     }
 }
 
+void kmr_ctl_schedule_end_maintenance(xmlNode *cib)
+{
+    KMR_XML_EACH(pair, cib,
+                 ".//nvpair[@name='maintenance-mode' or @name='maintenance' or "
+                 "@name='is-managed']") {
+        bool manages = kmr_xml_prop_is(pair, "name", "is-managed");
+
+        /* Another set may refer to the pair, so it has to stay. */
+        kmr_xml_set(pair, "value", manages ? "true" : "false");
+    }
+}
+
 /* The scores in the CIB may lag behind kemarid's status. */
 void kmr_ctl_schedule_follow(xmlNode *cib, const struct kmr_info_status *status)
 {

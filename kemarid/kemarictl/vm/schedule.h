@@ -34,6 +34,9 @@ void kmr_ctl_schedule_forget(xmlNode *cib, const char *id);
 /* Puts `node` into standby mode. */
 void kmr_ctl_schedule_set_standby(xmlNode *cib, const char *node);
 
+/* Ends the maintenance of the cluster, of each node and of each resource. */
+void kmr_ctl_schedule_end_maintenance(xmlNode *cib);
+
 /* Gives each running guest the scores of its present primary and standby. */
 void kmr_ctl_schedule_follow(xmlNode *cib,
                              const struct kmr_info_status *status);
