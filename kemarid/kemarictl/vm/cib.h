@@ -16,7 +16,12 @@
 #define KMR_CTL_CIB_RESOURCES "/cib/configuration/resources"
 /* This template has the record of the VM %s; see site_record.h. */
 #define KMR_CTL_CIB_SITES "template[@id='kemari-sites-%s']"
-#define KMR_CTL_CIB_VM "primitive[@provider='kemari'][@type='vm']"
+/* A primitive names its agent itself, or has it from a template. */
+#define KMR_CTL_CIB_OF_AGENT(agent)                                          \
+    "primitive[(" agent ") or (@template and @template=ancestor::resources/" \
+    "template[" agent "]/@id)]"
+#define KMR_CTL_CIB_VM KMR_CTL_CIB_OF_AGENT("@provider='kemari' and @type='vm'")
+#define KMR_CTL_CIB_VIRTUAL_DOMAIN KMR_CTL_CIB_OF_AGENT("@type='VirtualDomain'")
 /* This condition holds for an nvpair that Pacemaker takes for true. */
 #define KMR_CTL_CIB_TRUE             \
     "contains(' true yes y on 1 ', " \

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/cib_rule.h"
 
 #define prop kmr_ctl_cib_prop
@@ -404,7 +405,7 @@ static bool only_delays_boot(const xmlNode *order)
 {
     return kmr_xml_find(order, "self::*[@first-action='promote']"
                                "[not(@then-action!='promote')][@first=//clone"
-                               "[primitive/@provider='kemari']"
+                               "[" KMR_CTL_CIB_VM "]"
                                "[*/nvpair/@name='clone-min']/@id]") != NULL;
 }
 

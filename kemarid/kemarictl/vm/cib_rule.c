@@ -381,6 +381,23 @@ const char *kmr_ctl_cib_meta(const xmlNode *primitive, const char *name)
                              set, name, primitive);
 }
 
+const char *kmr_ctl_cib_parameter(const xmlNode *primitive, const char *name)
+{
+    const xmlNode *resources = kmr_xml_find(primitive, "ancestor::resources");
+    const xmlNode *owners[] = { primitive, template_of(primitive, resources) };
+
+    for (size_t i = 0; i < G_N_ELEMENTS(owners); i++) {
+        const xmlNode *pair =
+            kmr_xml_findf(owners[i], "instance_attributes/nvpair[@name='%s']",
+                          name);
+
+        if (pair) {
+            return kmr_ctl_cib_prop(pair, "value");
+        }
+    }
+    return "";
+}
+
 const char *kmr_ctl_cib_property(const xmlNode *config, const char *name)
 {
     return kmr_ctl_cib_value(kmr_xml_child(config, "crm_config"),

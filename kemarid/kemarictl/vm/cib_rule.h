@@ -59,6 +59,9 @@ const char *kmr_ctl_cib_value(const xmlNode *parent, const char *set,
  */
 const char *kmr_ctl_cib_meta(const xmlNode *primitive, const char *name);
 
+/* Returns a parameter of the primitive or else of its template, or "". */
+const char *kmr_ctl_cib_parameter(const xmlNode *primitive, const char *name);
+
 /* Returns a cluster property in the <configuration> `config`, or "". */
 const char *kmr_ctl_cib_property(const xmlNode *config, const char *name);
 

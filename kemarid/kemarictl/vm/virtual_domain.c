@@ -27,9 +27,6 @@
 #define RELEASED_PIN "kemari-released-%s"
 #define RECORD_ID "kemari-former-%s"
 #define RECORD "resources/template[@id='" RECORD_ID "']"
-#define VIRTUAL_DOMAIN                              \
-    "primitive[@type='VirtualDomain' or @template=" \
-    "//template[@type='VirtualDomain']/@id]"
 #define CONFIG_FILE "instance_attributes/nvpair[@name='config']/@value"
 #define ONLINE "status/node_state[@crmd='online']"
 #define HISTORY "lrm/*/lrm_resource[@id='%s']/lrm_rsc_op"
@@ -123,8 +120,9 @@ static xmlNode *find_clone(const xmlNode *config, const char *vm)
 /* Returns the VM's next VirtualDomain resource after the element `after`. */
 static xmlNode *find_next(const xmlNode *after, const char *vm)
 {
-    xmlNode *next = kmr_xml_find(after, "descendant::" VIRTUAL_DOMAIN
-                                        " | following::" VIRTUAL_DOMAIN);
+    xmlNode *next =
+        kmr_xml_find(after, "descendant::" KMR_CTL_CIB_VIRTUAL_DOMAIN
+                            " | following::" KMR_CTL_CIB_VIRTUAL_DOMAIN);
 
     return !next || manages(next, vm) ? next : find_next(next, vm);
 }

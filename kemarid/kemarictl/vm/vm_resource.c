@@ -22,14 +22,6 @@
 
 /* ---- The configuration ---- */
 
-static const char *parameter(const xmlNode *primitive, const char *name)
-{
-    return kmr_ctl_cib_prop(
-        kmr_xml_findf(primitive, "instance_attributes/nvpair[@name='%s']",
-                      name),
-        "value");
-}
-
 static xmlNode *promotable_clone(const xmlNode *primitive)
 {
     xmlNode *clone = kmr_xml_find(primitive, "parent::clone | parent::master");
@@ -55,14 +47,14 @@ struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive)
                                                     is_enabled(primitive) };
 
     SET(found.id, kmr_ctl_cib_prop(primitive, "id"));
-    SET(found.vm, parameter(primitive, "vm"));
+    SET(found.vm, kmr_ctl_cib_parameter(primitive, "vm"));
     if (!kmr_text_is_name(found.vm)) {
         SET(found.vm, found.id);
     }
-    SET(found.config, parameter(primitive, "config"));
-    SET(found.disks, parameter(primitive, "disks"));
-    SET(found.origin, parameter(primitive, "origin"));
-    SET(found.restoring, parameter(primitive, "restoring"));
+    SET(found.config, kmr_ctl_cib_parameter(primitive, "config"));
+    SET(found.disks, kmr_ctl_cib_parameter(primitive, "disks"));
+    SET(found.origin, kmr_ctl_cib_parameter(primitive, "origin"));
+    SET(found.restoring, kmr_ctl_cib_parameter(primitive, "restoring"));
     SET(found.clone, kmr_ctl_cib_prop(promotable_clone(primitive), "id"));
     return found;
 }
@@ -446,7 +438,10 @@ kmr_err kmr_ctl_vm_resource_set_note(xmlNode *config, const char *vm,
     return 0;
 }
 
-/* In these XPaths, $IDS stands for the IDs of a primitive and of its clone. */
+/*
+ * In these XPaths, $IDS stands for the IDs of a primitive, of its clone, and of
+ * the tags that have no other member.
+ */
 
 /* Pacemaker rejects a CIB with a dangling reference or an empty container. */
 static const char with_references[] =
@@ -469,14 +464,17 @@ static xmlNode **select_for(const xmlNode *config, const char *xpath,
                             const char *id)
 {
     g_autoptr(GString) path = g_string_new(xpath);
-
-    g_string_replace(
-        path, "$IDS",
+    const char *own =
         kmr_ctl_text("(" KMR_CTL_CIB_RESOURCES
                      "//primitive[@id='%s'] | " KMR_CTL_CIB_RESOURCES
                      "/clone[primitive/@id='%s'])/@id",
-                     id, id),
-        0);
+                     id, id);
+
+    g_string_replace(path, "$IDS",
+                     kmr_ctl_text("(%s | /cib/configuration/tags/"
+                                  "tag[not(*[not(@id=%s)])]/@id)",
+                                  own, own),
+                     0);
     return kmr_ctl_xml_all(config, "%s", path->str);
 }
 
