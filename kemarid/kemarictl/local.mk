@@ -23,6 +23,7 @@ kemarictl_SOURCES = \
 	%D%/util/unit.h \
 	%D%/util/wait.c %D%/util/wait.h \
 	%D%/util/wrap.c %D%/util/wrap.h \
+	%D%/disk/alias.c %D%/disk/alias.h \
 	%D%/disk/backup_store.c %D%/disk/backup_store.h \
 	%D%/disk/backup_sums.c %D%/disk/backup_sums.h \
 	%D%/disk/chain.c %D%/disk/chain.h \
@@ -61,9 +62,11 @@ kemarictl_SOURCES = \
 	%D%/vm/local_domain.c %D%/vm/local_domain.h \
 	%D%/vm/lock.c %D%/vm/lock.h \
 	%D%/vm/move.c %D%/vm/move.h \
+	%D%/vm/neighbors.c %D%/vm/neighbors.h \
 	%D%/vm/nodes.c %D%/vm/nodes.h \
 	%D%/vm/nvram.c %D%/vm/nvram.h \
 	%D%/vm/nvram_copy.c %D%/vm/nvram_copy.h \
+	%D%/vm/obstacles.c %D%/vm/obstacles.h \
 	%D%/vm/on_poweroff.c %D%/vm/on_poweroff.h \
 	%D%/vm/operands.c %D%/vm/operands.h \
 	%D%/vm/pacemaker.c %D%/vm/pacemaker.h \
@@ -72,6 +75,7 @@ kemarictl_SOURCES = \
 	%D%/vm/placeholder.c %D%/vm/placeholder.h \
 	%D%/vm/protection.c %D%/vm/protection.h \
 	%D%/vm/records.c %D%/vm/records.h \
+	%D%/vm/references.c %D%/vm/references.h \
 	%D%/vm/schedule.c %D%/vm/schedule.h \
 	%D%/vm/remote.c %D%/vm/remote.h \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
@@ -108,12 +112,10 @@ kemarictl_SOURCES = \
 	%D%/define/host_memory.c %D%/define/host_memory.h \
 	%D%/define/image_users.c %D%/define/image_users.h \
 	%D%/define/import.c \
-	%D%/define/obstacles.c %D%/define/obstacles.h \
 	%D%/define/provision.c %D%/define/provision.h \
 	%D%/define/provision_lvm.c %D%/define/provision_lvm.h \
 	%D%/define/provision_node.c %D%/define/provision_node.h \
 	%D%/define/redefinition.c %D%/define/redefinition.h \
-	%D%/define/references.c %D%/define/references.h \
 	%D%/define/storage_mode.c %D%/define/storage_mode.h \
 	%D%/define/storage_removal.c %D%/define/storage_removal.h \
 	%D%/define/undefine.c \
@@ -143,6 +145,7 @@ kemarictl_SOURCES = \
 	%D%/guard/plan.c %D%/guard/plan.h \
 	%D%/guard/preview.c %D%/guard/preview.h \
 	%D%/guard/remark.c \
+	%D%/guard/rivals.c %D%/guard/rivals.h \
 	%D%/guard/rule_boot.c %D%/guard/rule_bystanders.c \
 	%D%/guard/rule_data.c %D%/guard/rule_move.c \
 	%D%/guard/rule_nodes.c %D%/guard/rule_unique.c %D%/guard/unique.h \

@@ -412,7 +412,7 @@ kmr_err kmr_ctl_adopt_plan(struct kmr_ctl_operation *op,
     KMR_CTL_PLAN(effects, KMR_CTL_DEFINE, .vm = vm->name,
                  .xml = plan->definition->xml);
     /* The hosts' checks would advise deleting an image of another VM. */
-    TRY(kmr_ctl_judge_plan(&vm->cluster, effects, true, NULL));
+    TRY(kmr_ctl_judge_plan(&vm->cluster, effects, false, NULL));
     TRY(kmr_ctl_definition_validate(plan->definition));
     summarize(&planning);
     TRY(plan_resource(&planning));

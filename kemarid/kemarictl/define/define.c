@@ -16,7 +16,6 @@
 #include "kemarictl/define/definition_pin.h"
 #include "kemarictl/define/host_memory.h"
 #include "kemarictl/define/redefinition.h"
-#include "kemarictl/define/references.h"
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/guard/judge.h"
 #include "kemarictl/util/scratch.h"
@@ -24,6 +23,7 @@
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pending_edit.h"
+#include "kemarictl/vm/references.h"
 
 /* ---- The new definition ---- */
 

@@ -9,9 +9,9 @@
 #include <errno.h>
 
 #include "kemarictl/define/file_copy_node.h"
-#include "kemarictl/define/obstacles.h"
 #include "kemarictl/util/progress.h"
 #include "kemarictl/util/tls_channel.h"
+#include "kemarictl/vm/obstacles.h"
 
 #define CHUNK_BYTES (128 << 20) /* This needs 5 MiB/s. */
 

@@ -7,18 +7,15 @@
 #include <unistd.h>
 
 #include "common/file.h"
+#include "common/info_type.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/domain.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/util/program.h"
-#include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/definition.h"
-#include "kemarictl/vm/vm_resource.h"
 #include "kemarictl/util/scratch.h"
+#include "kemarictl/vm/neighbors.h"
 #include "storage/image.h"
 
-#define VIRSH_TIMEOUT_MS 20000u
 #define POOL_DIR "/run/libvirt/storage"
 #define USED_FILES \
     ".//source/@file | .//source/@dev | os/kernel | os/initrd | os/loader"
@@ -106,109 +103,25 @@ static void follow(struct search *search, const char *start, const char *user)
     }
 }
 
-static void follow_domain(struct search *search,
-                          const struct kmr_ctl_domain *domain, const char *user)
+static void search_neighbor(struct search *search,
+                            const struct kmr_ctl_neighbor *neighbor)
 {
-    follow(search, domain->nvram, user);
-    KMR_XML_EACH(file, domain->root, USED_FILES) {
-        follow(search, kmr_ctl_xml_str(file, "."), user);
-    }
-}
+    const struct kmr_ctl_domain *domain = neighbor->domain;
 
-/* ---- The VMs of the cluster ---- */
-
-static void search_vm(const xmlNode *config, struct search *search,
-                      const char *vm)
-{
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    g_autofree char *error = NULL;
-
-    if (strcmp(vm, kmr_domxml_name(search->dom)) == 0) {
+    if (g_strcmp0(neighbor->vm, kmr_domxml_name(search->dom)) == 0) {
         return;
     }
-    /* A node that cannot run a VM need not have its `config` file. */
-    if (CATCH(&error, kmr_ctl_definition_get(config, vm, &definition)) != 0) {
-        struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(
-            kmr_ctl_vm_resource_primitive(config, vm));
-
-        if (!resource.config[0] || access(resource.config, F_OK) == 0) {
-            object(search, "cannot tell which images %s uses: %s", vm, error);
-        }
-    } else {
-        follow_domain(search, definition->domain,
-                      kmr_ctl_text("the VM %s", vm));
-    }
-}
-
-static void search_cluster(const xmlNode *config, struct search *search)
-{
-    g_auto(GStrv) vms = kmr_ctl_definition_list(config);
-
-    for (char **vm = vms; *vm; vm++) {
-        search_vm(config, search, *vm);
-    }
-    KMR_XML_EACH(n, config,
-                 "resources//" KMR_CTL_CIB_VM
-                 "[*/nvpair[@name='config']/@value!='']") {
-        struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(n);
-        g_autofree char *vm = kmr_ctl_vm_resource_vm(&resource);
-
-        search_vm(config, search, vm);
-    }
-}
-
-/* ---- libvirt ---- */
-
-static void search_domain(struct search *search, const char *uuid,
-                          const char *option)
-{
-    /* An operand would be taken for a VM's ID. */
-    const char *word = kmr_ctl_text("--domain=%s", uuid);
-    g_autofree char *xml = NULL, *error = NULL;
-
-    if (CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV("dumpxml", word, option),
-                                            NULL, VIRSH_TIMEOUT_MS, &xml)) !=
-        0) {
-        /* A transient domain may have ended meanwhile. */
-        if (QUIETLY(
-                kmr_ctl_program_virsh_lists(KMR_ARGV("list", "--all", "--uuid"),
-                                            uuid)) != 0) {
-            object(search, "%s", error);
-        }
-        return;
-    }
-    const struct kmr_ctl_domain *domain = kmr_ctl_domain_try_foreign(xml);
-
     if (!domain) {
-        object(search, "cannot tell which images the libvirt domain %s uses",
-               uuid);
+        object(search, "%s", neighbor->doubt);
         return;
     }
     /* The UUID leads to the TPM's state. */
-    if (strcmp(uuid, kmr_domxml_uuid(search->dom)) == 0) {
-        object(search, "the libvirt domain %s has the VM's UUID", domain->name);
+    if (strcmp(domain->uuid, kmr_domxml_uuid(search->dom)) == 0) {
+        object(search, "%s has the VM's UUID", neighbor->title);
     }
-    follow_domain(search, domain,
-                  kmr_ctl_text("the libvirt domain %s", domain->name));
-}
-
-static void search_domains(struct search *search, const char *filter,
-                           const char *option)
-{
-    g_autofree char *out = NULL, *error = NULL;
-    g_auto(GStrv) uuids = NULL;
-
-    if (CATCH(&error, kmr_ctl_program_virsh(KMR_ARGV("list", "--uuid", filter),
-                                            NULL, VIRSH_TIMEOUT_MS, &out)) !=
-        0) {
-        object(search, "%s", error);
-        return;
-    }
-    uuids = g_strsplit_set(out, " \n", -1);
-    for (char **uuid = uuids; *uuid; uuid++) {
-        if (**uuid) {
-            search_domain(search, *uuid, option);
-        }
+    follow(search, domain->nvram, neighbor->title);
+    KMR_XML_EACH(file, domain->root, USED_FILES) {
+        follow(search, kmr_ctl_xml_str(file, "."), neighbor->title);
     }
 }
 
@@ -289,15 +202,19 @@ void kmr_ctl_image_users_find(const xmlNode *config,
     json_auto_t *ours = json_object(), *seen = json_object(),
                 *directories = json_object();
     struct search search = { dom, ours, seen, directories, obstacles };
+    struct kmr_ctl_neighbor **neighbors = NULL;
     const char *path;
     json_t *unused;
 
     json_object_foreach(files, path, unused) {
         add_image(&search, path);
     }
-    search_cluster(config, &search);
+    kmr_ctl_neighbors_of_cluster(config, &neighbors);
     /* A running domain may have other disks than at its next boot. */
-    search_domains(&search, NULL, NULL);
-    search_domains(&search, "--all", "--inactive");
+    kmr_ctl_neighbors_of_libvirt(false, &neighbors);
+    kmr_ctl_neighbors_of_libvirt(true, &neighbors);
+    KMR_INFO_EACH(neighbor, neighbors) {
+        search_neighbor(&search, neighbor);
+    }
     search_directories(&search);
 }

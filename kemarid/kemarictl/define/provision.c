@@ -13,11 +13,11 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/checksum.h"
 #include "kemarictl/define/file_copy.h"
-#include "kemarictl/define/obstacles.h"
 #include "kemarictl/define/provision_lvm.h"
 #include "kemarictl/define/provision_node.h"
 #include "kemarictl/disk/domain.h"
 #include "kemarictl/vm/domain.h"
+#include "kemarictl/vm/obstacles.h"
 #include "storage/image.h"
 
 static struct kmr_ctl_plan *plan_of(const struct kmr_ctl_provision *provision)

@@ -14,10 +14,8 @@
 #include "common/safepath.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/check.h"
-#include "kemarictl/define/obstacles.h"
 #include "kemarictl/define/provision.h"
 #include "kemarictl/define/provision_lvm.h"
-#include "kemarictl/define/references.h"
 #include "kemarictl/disk/domain.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/replica_images.h"
@@ -25,6 +23,8 @@
 #include "kemarictl/util/free_space.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/obstacles.h"
+#include "kemarictl/vm/references.h"
 
 #define SCAN_TIMEOUT_MS 5000u
 

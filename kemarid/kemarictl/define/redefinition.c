@@ -15,7 +15,7 @@ kmr_err kmr_ctl_redefinition_plan(struct kmr_ctl_operation *op,
 {
     KMR_CTL_PLAN(&op->plan, KMR_CTL_DEFINE, .vm = new->vm, .xml = new->xml,
                  .replaces = former);
-    TRY(kmr_ctl_judge_plan(&op->vm.cluster, &op->plan, true, NULL));
+    TRY(kmr_ctl_judge_plan(&op->vm.cluster, &op->plan, false, NULL));
     return kmr_ctl_definition_validate(new);
 }
 

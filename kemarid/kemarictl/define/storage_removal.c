@@ -17,7 +17,6 @@
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/image_users.h"
-#include "kemarictl/define/obstacles.h"
 #include "kemarictl/disk/lvm.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/fd.h"
@@ -25,6 +24,7 @@
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/cluster.h"
 #include "kemarictl/vm/definition.h"
+#include "kemarictl/vm/obstacles.h"
 
 #define APPARMOR_PROFILE "/etc/apparmor.d/libvirt/libvirt-%s"
 #define LIBVIRT_STATE "/var/lib/libvirt/qemu"

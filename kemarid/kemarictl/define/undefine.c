@@ -7,12 +7,12 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "kemarictl/define/obstacles.h"
 #include "kemarictl/define/storage_removal.h"
 #include "kemarictl/disk/replica_history.h"
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/obstacles.h"
 #include "kemarictl/vm/records.h"
 #include "kemarictl/vm/virtual_domain.h"
 

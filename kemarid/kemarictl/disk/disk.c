@@ -7,8 +7,6 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/scratch.h"
 
-#define NBD_PORT "10809"
-
 /* Returns an attribute exactly as it is, or NULL if it is missing or empty. */
 static const char *attribute(const xmlNode *node, const char *name)
 {
@@ -54,7 +52,8 @@ static void add_exports(GStrvBuilder *names, const xmlNode *source)
                                         attribute(source, "protocol"), suffix));
     }
     KMR_XML_EACH(host, source, "host") {
-        const char *port = kmr_ctl_xml_str(host, "@port[.!=" NBD_PORT "]");
+        const char *port =
+            kmr_ctl_xml_str(host, "@port[.!=" KMR_CTL_DISK_NBD_PORT "]");
 
         g_strv_builder_add(names,
                            kmr_ctl_text("the export %s%s%s%s",

@@ -9,6 +9,8 @@
 
 #include <libxml/tree.h>
 
+#define KMR_CTL_DISK_NBD_PORT "10809" /* the default */
+
 enum kmr_ctl_disk_kind {
     KMR_CTL_DISK_EMPTY, /* a drive without a medium */
     KMR_CTL_DISK_FILE,

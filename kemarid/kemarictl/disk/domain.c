@@ -213,7 +213,7 @@ struct kmr_ctl_domain *kmr_ctl_domain_try_foreign(const char *xml)
     KMR_XML_EACH(
         node, root,
         "*[not(self::name or self::uuid or self::os or self::devices)] | "
-        "devices/*[not(self::disk)]") {
+        "devices/*[not(self::disk or self::interface)]") {
         kmr_xml_drop(node);
     }
     KMR_XML_EACH(source, root, "//source[@volume]") {

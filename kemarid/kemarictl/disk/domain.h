@@ -67,8 +67,8 @@ struct kmr_ctl_domain *kmr_ctl_domain_try(const char *xml);
 
 /*
  * Does the same for a domain of another client of libvirt, which need not be
- * valid for Kemari. Only its name, UUID, <os> and disks are kept. A volume of a
- * storage pool gets its path, so this reads the pool's file.
+ * valid for Kemari. Only its name, UUID, <os>, disks and NICs are kept. A
+ * volume of a storage pool gets its path, so this reads the pool's file.
  */
 struct kmr_ctl_domain *kmr_ctl_domain_try_foreign(const char *xml);
 

@@ -3,40 +3,44 @@
 #include "kemarictl/guard/boot_hosts.h"
 
 #include <errno.h>
-#include <net/if.h>
 #include <unistd.h>
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/references.h"
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/vm/task.h"
 
 /* ---- The files ---- */
 
-#define NAMES(X, OPTIONAL) \
-    X(paths, TEXTS)        \
-    X(links, TEXTS)
-KMR_CTL_TASK(missing_files, NAMES, NAMES, .name = "missing-files",
+#define FILES_REQUEST(X, OPTIONAL) \
+    X(paths, TEXTS)                \
+    X(xml, TEXT)
+#define FILES_REPLY(X, OPTIONAL) \
+    X(paths, TEXTS)              \
+    X(lacks, TEXTS)
+KMR_CTL_TASK(missing_files, FILES_REQUEST, FILES_REPLY, .name = "missing-files",
              .since = KMR_CTL_SINCE_0_4);
 
 static kmr_err missing_files_run(const struct missing_files_request *request,
                                  struct missing_files_reply *reply)
 {
+    struct kmr_ctl_domain *domain = NULL;
+
     KMR_INFO_EACH(path, request->paths) {
         if (access(path, F_OK) != 0 && errno == ENOENT) {
             KMR_CTL_APPEND(reply->paths, path);
         }
     }
-    KMR_INFO_EACH(link, request->links) {
-        if (if_nametoindex(link) == 0) {
-            KMR_CTL_APPEND(reply->links, link);
-        }
-    }
+    TRY(kmr_ctl_domain_parse(request->xml, "the domain XML", &domain));
+    /* libvirt needs the template only to create the variables. */
+    kmr_xml_drop_all(domain->root, "os/nvram");
+    kmr_ctl_references_check_here(domain, NULL, &reply->lacks);
     return 0;
 }
 
-/* Lists the files without which libvirt does not start the domain. */
+/* Lists the images without which libvirt does not start the domain. */
 static const char **list_files(const struct kmr_ctl_domain *domain,
                                bool has_data)
 {
@@ -54,24 +58,10 @@ static const char **list_files(const struct kmr_ctl_domain *domain,
             }
         }
     }
-    KMR_XML_EACH(file, domain->root,
-                 "os/loader[normalize-space()] | os/kernel | os/initrd | "
-                 "os/dtb | devices/*/rom/@file") {
+    KMR_XML_EACH(file, domain->root, "os/kernel | os/initrd") {
         KMR_CTL_APPEND(paths, kmr_ctl_xml_str(file, "."));
     }
     return paths;
-}
-
-static const char **list_links(const struct kmr_ctl_domain *domain)
-{
-    const char **links = NULL;
-
-    KMR_XML_EACH(link, domain->root,
-                 "devices/interface[@type='bridge']/source/@bridge | "
-                 "devices/interface[@type='direct']/source/@dev") {
-        KMR_CTL_APPEND(links, kmr_ctl_xml_str(link, "."));
-    }
-    return links;
 }
 
 static const char *describe_lack(const char *vm,
@@ -82,26 +72,23 @@ static const char *describe_lack(const char *vm,
                             "file with: kemarictl provision %s",
                             missing->paths[0], vm);
     }
-    if (kmr_info_count(missing->links) > 0) {
-        return kmr_ctl_text("it has no network device %s; create it",
-                            missing->links[0]);
-    }
-    return NULL;
+    return kmr_info_count(missing->lacks) > 0 ? missing->lacks[0] : NULL;
 }
 
 /* A node that does not answer gets the benefit of the doubt. */
-static void ask_for_files(struct kmr_ctl_boot *boot)
+static void ask_for_files(const struct kmr_info_status *status,
+                          struct kmr_ctl_boot *boot)
 {
-    const char **nodes = kmr_ctl_boot_hosts_able(boot);
+    const char **nodes =
+        kmr_ctl_nodes_with_protocol(status, kmr_ctl_boot_hosts_able(boot),
+                                    KMR_CTL_SINCE_0_4);
     struct missing_files_request request = {
         .paths = list_files(boot->domain, !boot->effect->node),
-        .links = list_links(boot->domain),
+        .xml = kmr_ctl_domain_dump(boot->domain),
     };
     struct missing_files_answer **answers = NULL;
 
-    if (request.paths || request.links) {
-        QUIETLY(KMR_CTL_CALL_EACH(missing_files, nodes, &request, &answers));
-    }
+    QUIETLY(KMR_CTL_CALL_EACH(missing_files, nodes, &request, &answers));
     KMR_INFO_EACH(answer, answers) {
         auto host = KMR_INFO_FIND(boot->hosts, node, answer->node);
 
@@ -237,7 +224,7 @@ struct kmr_ctl_boot *kmr_ctl_boot_hosts_inspect(
     if (CATCH(&obstacle,
               kmr_ctl_definition_get(config, effect->vm, &definition)) == 0) {
         boot->domain = kmr_ctl_domain_copy(definition->domain);
-        ask_for_files(boot);
+        ask_for_files(evidence->cluster->status, boot);
     }
     if (!obstacle && !effect->node) {
         CATCH(&obstacle,

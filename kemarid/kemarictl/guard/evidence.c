@@ -4,6 +4,7 @@
 
 #include "kemarictl/guard/boot_hosts.h"
 #include "kemarictl/guard/forecast.h"
+#include "kemarictl/guard/rivals.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/task.h"
@@ -65,6 +66,10 @@ kmr_err kmr_ctl_evidence_gather(struct kmr_ctl_evidence *evidence)
         gather_claims(evidence);
     }
     KMR_INFO_EACH(effect, evidence->plan->effects) {
+        if (effect->kind == KMR_CTL_DEFINE && !effect->begun &&
+            !evidence->hasty) {
+            kmr_ctl_rivals_find(evidence, effect);
+        }
         if (boots(evidence, effect)) {
             KMR_CTL_APPEND(evidence->boots,
                            kmr_ctl_boot_hosts_inspect(evidence, effect));

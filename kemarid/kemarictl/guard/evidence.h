@@ -62,6 +62,8 @@ struct kmr_ctl_evidence {
     struct kmr_ctl_upset **upsets;
     const char *unscheduled; /* why the scheduler has no answer, or NULL */
     struct kmr_ctl_claim **claims; /* only if the plan defines a VM */
+    const char **rivals; /* "on NODE, X belongs to Y", for such a plan */
+    const char **doubts; /* why that list may be incomplete */
 };
 
 /* Fills in all that the caller does not set. Only an `edit` can fail. */

@@ -2,11 +2,13 @@
 /*
  * The rule that no two VMs have the same name, UUID, writable image or MAC
  * address, as after the copy of an XML. libvirt and QEMU notice that only
- * within one node. A new name must also be usable.
+ * within one node. The guests outside Kemari count, too. A new name must also
+ * be usable.
  */
 #include <errno.h>
 
 #include "common/vm_id.h"
+#include "hypervisor/xmltree.h"
 #include "kemarictl/guard/judge.h"
 #include "kemarictl/guard/unique.h"
 #include "kemarictl/util/new_name.h"
@@ -92,24 +94,49 @@ static kmr_err check_name(const struct kmr_ctl_evidence *evidence,
     return 0;
 }
 
-static void judge_definition(const struct kmr_ctl_evidence *evidence,
-                             const struct kmr_ctl_effect *effect,
-                             struct kmr_ctl_ruling *ruling)
+/* QEMU locks a writable image, so such a domain does not start. */
+static const char *find_twice(const struct kmr_ctl_domain *domain)
 {
-    const char *former = effect->replaces ? effect->replaces : effect->vm;
-    auto old = KMR_INFO_FIND(evidence->claims, vm, former);
-    auto new = kmr_ctl_domain_try(effect->xml);
-    char *refusal = NULL;
-    int err = CATCH(&refusal, check_name(evidence, effect, new));
+    KMR_CTL_EACH_WRITABLE(ours, domain) {
+        KMR_CTL_EACH_DISK(other, domain) {
+            const char *image = kmr_ctl_disk_uses(other, ours);
 
-    if (err) {
-        KMR_CTL_REMARK(ruling, .err = err,
-                       .text = kmr_ctl_keep(refusal, g_free));
-        return;
+            if (image && other != ours &&
+                !kmr_xml_child(ours->element, "shareable")) {
+                return kmr_ctl_text("the disks %s and %s both use %s",
+                                    ours->target, other->target, image);
+            }
+        }
     }
+    return NULL;
+}
+
+/* After an older CIB has returned, no definition names that image. */
+static const char *find_lost_image(const struct kmr_ctl_evidence *evidence,
+                                   const struct kmr_ctl_domain *new,
+                                   const char *own_vm)
+{
+    KMR_INFO_EACH(pair, evidence->cluster->status->pairs) {
+        KMR_CTL_EACH_DISK(disk, new) {
+            if (disk->path && !g_str_equal(pair->name, own_vm) &&
+                KMR_INFO_FIND(pair->redefined_disks, current, disk->path)) {
+                return kmr_ctl_text("the image %s has the data of the VM %s",
+                                    disk->path, pair->name);
+            }
+        }
+    }
+    return NULL;
+}
+
+/* Returns the first conflict of `new`, or NULL. `former` is its VM's ID now. */
+static const char *find_clash(const struct kmr_ctl_evidence *evidence,
+                              const struct kmr_ctl_domain *new,
+                              const char *former, struct kmr_ctl_ruling *ruling)
+{
+    auto old = KMR_INFO_FIND(evidence->claims, vm, former);
+
     KMR_INFO_EACH(claim, evidence->claims) {
-        if (!new || g_str_equal(claim->vm, effect->vm) ||
-            g_str_equal(claim->vm, former)) {
+        if (g_str_equal(claim->vm, new->vm) || g_str_equal(claim->vm, former)) {
             continue;
         }
         if (!claim->domain) {
@@ -124,12 +151,36 @@ static void judge_definition(const struct kmr_ctl_evidence *evidence,
             find_conflict(new, old ? old->domain : NULL, claim->domain);
 
         if (what) {
-            KMR_CTL_REMARK(ruling, .err = -EEXIST,
-                           .text = kmr_ctl_text("%s belongs to the VM %s; "
-                                                "choose another",
-                                                what, claim->vm));
-            return;
+            return kmr_ctl_text("%s belongs to the VM %s", what, claim->vm);
         }
+    }
+    if (evidence->rivals) {
+        return evidence->rivals[0];
+    }
+    const char *twice = find_twice(new);
+
+    return twice ? twice : find_lost_image(evidence, new, former);
+}
+
+static void judge_definition(const struct kmr_ctl_evidence *evidence,
+                             const struct kmr_ctl_effect *effect,
+                             struct kmr_ctl_ruling *ruling)
+{
+    const char *former = effect->replaces ? effect->replaces : effect->vm;
+    auto new = kmr_ctl_domain_try(effect->xml);
+    char *refusal = NULL;
+    int err = CATCH(&refusal, check_name(evidence, effect, new));
+
+    if (err) {
+        KMR_CTL_REMARK(ruling, .err = err,
+                       .text = kmr_ctl_keep(refusal, g_free));
+        return;
+    }
+    const char *clash = new ? find_clash(evidence, new, former, ruling) : NULL;
+
+    if (clash) {
+        KMR_CTL_REMARK(ruling, .err = -EEXIST,
+                       .text = kmr_ctl_text("%s; choose another", clash));
     }
 }
 
@@ -140,5 +191,8 @@ void kmr_ctl_rule_unique(const struct kmr_ctl_evidence *evidence,
         if (effect->kind == KMR_CTL_DEFINE) {
             judge_definition(evidence, effect, ruling);
         }
+    }
+    KMR_INFO_EACH(doubt, evidence->doubts) {
+        KMR_CTL_REMARK(ruling, .text = kmr_ctl_text("warning: %s", doubt));
     }
 }

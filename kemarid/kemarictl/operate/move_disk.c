@@ -147,7 +147,7 @@ static kmr_err check_return(struct kmr_ctl_move_disk *move)
     KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
 
     plan_return(move, NULL, &plan);
-    return kmr_ctl_judge_plan(cluster, &plan, true, NULL);
+    return kmr_ctl_judge_plan(cluster, &plan, false, NULL);
 }
 
 static kmr_err plan_undo(struct kmr_ctl_operation *op)

@@ -62,6 +62,22 @@ const char **kmr_ctl_nodes_hosts(const xmlNode *config, const char *vm)
     return hosts;
 }
 
+const char **kmr_ctl_nodes_with_protocol(const struct kmr_info_status *status,
+                                         const char **nodes, int protocol)
+{
+    const char **found = NULL;
+
+    KMR_INFO_EACH(node, nodes) {
+        auto member = KMR_INFO_FIND(status->members, name, node);
+
+        if (kmr_info_contains(status->nodes, node) &&
+            !(member && member->protocol < protocol)) {
+            KMR_CTL_APPEND(found, node);
+        }
+    }
+    return found;
+}
+
 kmr_err kmr_ctl_nodes_load_hosts(const char *vm, const char ***ret_hosts)
 {
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = { 0 };

@@ -16,7 +16,14 @@ const char **kmr_ctl_nodes_all(const xmlNode *config);
 /* Returns the nodes that may host `vm`. */
 const char **kmr_ctl_nodes_hosts(const xmlNode *config, const char *vm);
 
-/* Gets these hosts for a helper, which has no snapshot. */
+/*
+ * Returns those of `nodes` that are online, and have `protocol`. A call fails
+ * on all nodes if one is too old for its task.
+ */
+const char **kmr_ctl_nodes_with_protocol(const struct kmr_info_status *status,
+                                         const char **nodes, int protocol);
+
+/* Gets the hosts of `vm` for a helper, which has no snapshot. */
 kmr_err kmr_ctl_nodes_load_hosts(const char *vm, const char ***ret_hosts);
 
 /* Returns true if this node is the first online host of `vm`, by name. */

@@ -73,7 +73,9 @@ def test_removal_refuses_what_others_use(guest):
     for begin, end, text in (
             (f"ln -s {image} /var/tmp/link; virsh define /run/link.xml",
              "virsh undefine guest2", "is used by the libvirt domain guest2"),
-            ("kemarictl define /run/link.xml", "kemarictl undefine guest2",
+            # `define` would refuse the link, so that comes later.
+            ("cd /var/tmp; mv link later; kemarictl define /run/link.xml; "
+             "mv later link", "kemarictl undefine guest2",
              "is used by the VM guest2"),
             (f"{overlay} /var/tmp/top.qcow2; virsh define /run/other.xml",
              "virsh undefine guest2", "used by the overlay /var/tmp/top.qcow2"),

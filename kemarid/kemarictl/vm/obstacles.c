@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Collects the lines of a refusal; see obstacles.h. */
-#include "kemarictl/define/obstacles.h"
+#include "kemarictl/vm/obstacles.h"
 
 #include "kemarictl/vm/task.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_DEFINE_OBSTACLES_H
-#define KMR_KEMARICTL_DEFINE_OBSTACLES_H
+#ifndef KMR_KEMARICTL_VM_OBSTACLES_H
+#define KMR_KEMARICTL_VM_OBSTACLES_H
 
 /*
  * A check of the hosts names all that is wrong at once. Its tasks reply with a

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Checks what a domain refers to on its host. See references.h. */
-#include "kemarictl/define/references.h"
+#include "kemarictl/vm/references.h"
 
 #include <errno.h>
 #include <net/if.h>
@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 #include "hypervisor/xmltree.h"
-#include "kemarictl/define/obstacles.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/obstacles.h"
 #include "kemarictl/vm/task.h"
 
 #define TIMEOUT_MS 20000u

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_DEFINE_REFERENCES_H
-#define KMR_KEMARICTL_DEFINE_REFERENCES_H
+#ifndef KMR_KEMARICTL_VM_REFERENCES_H
+#define KMR_KEMARICTL_VM_REFERENCES_H
 
 /*
  * A domain refers to objects of its host, such as a bridge, a network filter or

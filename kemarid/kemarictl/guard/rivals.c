@@ -1,0 +1,212 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Asks the nodes who else uses what a definition adds. See rivals.h. */
+#include "kemarictl/guard/rivals.h"
+
+#include "hypervisor/xmltree.h"
+#include "kemarictl/disk/alias.h"
+#include "kemarictl/util/settings.h"
+#include "kemarictl/vm/neighbors.h"
+#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/obstacles.h"
+#include "kemarictl/vm/task.h"
+
+/* ---- What a domain uses ---- */
+
+struct use {
+    const char *name; /* such as "the image /a.img"; it also is a key */
+    const char *path; /* of a file or a device, or NULL */
+    const struct kmr_ctl_disk *image; /* or NULL */
+    bool exclusive;
+    const char **keys; /* Two uses that share one are of the same thing. */
+};
+
+static void add_exclusive(struct use ***uses, const char *kind,
+                          const char *value, const char *path)
+{
+    struct use use = { .name = kmr_ctl_text("the %s %s", kind, value),
+                       .path = path,
+                       .exclusive = true };
+
+    KMR_CTL_APPEND_COPY(*uses, use);
+}
+
+static struct use **list_uses(const struct kmr_ctl_domain *domain)
+{
+    struct use **uses = NULL;
+
+    add_exclusive(&uses, "name", domain->name, NULL);
+    add_exclusive(&uses, "UUID", domain->uuid, NULL);
+    if (domain->nvram) {
+        add_exclusive(&uses, "image", domain->nvram, domain->nvram);
+    }
+    KMR_CTL_EACH_DISK(disk, domain) {
+        KMR_CTL_EACH_LAYER(layer, disk) {
+            struct use use = { .name = layer->identity[0],
+                               .path = layer->path,
+                               .image = layer,
+                               .exclusive = layer->writable };
+
+            if (use.name) {
+                KMR_CTL_APPEND_COPY(uses, use);
+            }
+        }
+    }
+    KMR_INFO_EACH(mac, domain->macs) {
+        add_exclusive(&uses, "MAC address", mac, NULL);
+    }
+    return uses;
+}
+
+/* A conflict that `old` has, too, must not prevent other changes. */
+static struct use **list_new_uses(const char *xml, const char *old_xml)
+{
+    const struct kmr_ctl_domain *new = kmr_ctl_domain_try(xml);
+    const struct kmr_ctl_domain *old = kmr_ctl_domain_try(old_xml);
+    struct use **before = old ? list_uses(old) : NULL, **uses = NULL;
+
+    KMR_INFO_EACH(use, new ? list_uses(new) : NULL) {
+        const struct use *known = KMR_INFO_FIND(before, name, use->name);
+        /* As in libvirt's hook, a VM can declare that it shares a disk. */
+        bool is_shared =
+            use->image && kmr_xml_child(use->image->element, "shareable");
+
+        if (!is_shared && (!known || (use->exclusive && !known->exclusive))) {
+            KMR_CTL_APPEND(uses, use);
+        }
+    }
+    return uses;
+}
+
+/* ---- On each node ---- */
+
+#define RIVALS_REQUEST(X, OPTIONAL) \
+    X(vm, TEXT)                     \
+    X(former, TEXT)                 \
+    X(xml, TEXT)                    \
+    X(old, TEXT)
+#define RIVALS_REPLY(X, OPTIONAL) \
+    X(rivals, TEXTS)              \
+    X(doubts, TEXTS)
+KMR_CTL_TASK(rivals, RIVALS_REQUEST, RIVALS_REPLY, .name = "rivals",
+             .since = KMR_CTL_SINCE_0_4);
+
+static void find_keys(struct use **uses)
+{
+    KMR_INFO_EACH(use, uses) {
+        if (use->path) {
+            KMR_CTL_APPEND(use->keys, kmr_ctl_alias_of_path(use->path));
+        } else if (use->image) {
+            g_auto(GStrv) aliases = kmr_ctl_alias_of_export(use->image);
+
+            KMR_INFO_EACH(alias, aliases) {
+                KMR_CTL_APPEND(use->keys, kmr_ctl_text("%s", alias));
+            }
+        }
+        KMR_CTL_APPEND(use->keys, use->name);
+    }
+}
+
+static bool collide(const struct use *one, const struct use *other)
+{
+    KMR_INFO_EACH(key, one->keys) {
+        if (kmr_info_contains(other->keys, key)) {
+            return one->exclusive || other->exclusive;
+        }
+    }
+    return false;
+}
+
+static void compare(struct use **uses, const struct kmr_ctl_neighbor *neighbor,
+                    struct rivals_reply *reply)
+{
+    struct use **others = list_uses(neighbor->domain);
+
+    find_keys(others);
+    KMR_INFO_EACH(ours, uses) {
+        KMR_INFO_EACH(theirs, others) {
+            if (!collide(ours, theirs)) {
+                continue;
+            }
+            const char *alias = g_str_equal(ours->name, theirs->name)
+                                    ? ""
+                                    : kmr_ctl_text(", as %s", theirs->name);
+
+            KMR_CTL_APPEND(reply->rivals,
+                           kmr_ctl_text("%s belongs to %s%s", ours->name,
+                                        neighbor->title, alias));
+        }
+    }
+}
+
+/*
+ * A domain of the VM's name is the guest itself, as before an adoption. An
+ * interrupted rename may have left the VM under both names.
+ */
+static bool is_same_vm(const struct rivals_request *request,
+                       const struct kmr_ctl_neighbor *neighbor)
+{
+    const char *vm = neighbor->domain ? neighbor->domain->vm : neighbor->vm;
+
+    return g_strcmp0(vm, request->former) == 0 ||
+           g_strcmp0(neighbor->vm, request->vm) == 0;
+}
+
+static kmr_err rivals_run(const struct rivals_request *request,
+                          struct rivals_reply *reply)
+{
+    KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
+    struct use **uses = list_new_uses(request->xml, request->old);
+    struct kmr_ctl_neighbor **neighbors = NULL;
+
+    TRY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG));
+    kmr_ctl_neighbors_of_cluster(cluster.config, &neighbors);
+    /* libvirt's hook keeps its other domains from starting. */
+    if (!kmr_ctl_settings()->vote_only) {
+        kmr_ctl_neighbors_of_libvirt(false, &neighbors);
+    }
+    find_keys(uses);
+    KMR_INFO_EACH(neighbor, neighbors) {
+        if (is_same_vm(request, neighbor)) {
+            continue;
+        }
+        if (neighbor->domain) {
+            compare(uses, neighbor, reply);
+        } else if (!neighbor->vm) {
+            KMR_CTL_APPEND(reply->doubts, neighbor->doubt);
+        }
+    }
+    return 0;
+}
+
+/* ---- All nodes ---- */
+
+void kmr_ctl_rivals_find(struct kmr_ctl_evidence *evidence,
+                         const struct kmr_ctl_effect *effect)
+{
+    const char *former = effect->replaces ? effect->replaces : effect->vm;
+    auto old = KMR_INFO_FIND(evidence->claims, vm, former);
+    struct rivals_request request = {
+        .vm = effect->vm,
+        .former = former,
+        .xml = effect->xml,
+        .old = old && old->domain ? kmr_ctl_domain_dump(old->domain) : NULL,
+    };
+    const struct kmr_info_status *status = evidence->cluster->status;
+    const char **nodes =
+        kmr_ctl_nodes_with_protocol(status, status->nodes, KMR_CTL_SINCE_0_4);
+    struct rivals_answer **answers = NULL;
+
+    if (!list_new_uses(request.xml, request.old)) {
+        return;
+    }
+    /* Only root can ask the nodes. */
+    QUIETLY(KMR_CTL_CALL_EACH(rivals, nodes, &request, &answers));
+    KMR_INFO_EACH(answer, answers) {
+        KMR_INFO_EACH(rival, answer->reply.rivals) {
+            KMR_CTL_APPEND(evidence->rivals,
+                           kmr_ctl_text("on %s, %s", answer->node, rival));
+        }
+        kmr_ctl_obstacles_collect(&evidence->doubts, answer->node,
+                                  answer->error, answer->reply.doubts);
+    }
+}
