@@ -134,6 +134,20 @@ def test_kept_stale_replica_does_not_boot(guest):
     assert not leftovers.find(guest.name)
 
 
+def test_stale_replica_does_not_boot_after_its_name_was_reused(guest):
+    create(guest)
+    outdate_origin(guest)
+    guest.kemarictl("node1", "undefine")
+    pair.shell("node1", "sed 's|<uuid>.*</uuid>||; s|disk0|other|' "
+               f"{guest.xml} | kemarictl define - --start --size=1M")
+    guest.kemarictl("node1", "stop", "--force")
+    assert_kemarictl("node1", f"undefine {guest.name} {DELETE}", 0)
+    pair.shell("node1", f"kemarictl define {guest.xml}")
+    guest.kemarictl("node1", "start")
+    assert guest.ledger_on(guest.wait_running()) == guest.ledger
+    remove(guest)
+
+
 def test_offline_host_keeps_the_records(guest):
     create(guest)
     name = guest.name
