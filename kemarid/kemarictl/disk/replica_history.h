@@ -54,8 +54,8 @@ kmr_err kmr_ctl_replica_history_save(struct kmr_ctl_replica_history *history);
 char **kmr_ctl_replica_history_others(const char *vm);
 
 /*
- * Returns a disk of `history` that may still exist, or NULL. The TPM state image
- * does not count, because kemarid replaces a deleted one.
+ * Returns a disk of `history` that may still exist, or NULL. The TPM state
+ * image does not count, because kemarid replaces a deleted one.
  */
 const struct kmr_ctl_image *kmr_ctl_replica_history_find_disk(
     const struct kmr_ctl_replica_history *history);

@@ -5,7 +5,8 @@
 /*
  * The definitions alone do not show each conflict. An image can have several
  * names, such as /dev/vg/lv and /dev/mapper/vg-lv, and a guest need not be one
- * of Kemari. So the nodes compare what a definition adds with all their domains.
+ * of Kemari. So the nodes compare what a definition adds with all their
+ * domains.
  */
 
 #include "kemarictl/guard/evidence.h"
