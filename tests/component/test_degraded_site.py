@@ -99,7 +99,7 @@ def test_start_waits_for_the_guest_itself(cluster):
 def test_what_a_boot_waits_for_is_not_deleted(cluster):
     promoted = "then='vm0-clone' then-action='promote'"
     enable = "pcs resource enable service"
-    for constraint, remedy in (
+    for constraint, advice in (
             (f"rsc_order first='service' {promoted}", enable),
             ("rsc_colocation rsc='vm0-clone' with-rsc='service' "
              "score='INFINITY'", enable),
@@ -113,11 +113,11 @@ def test_what_a_boot_waits_for_is_not_deleted(cluster):
         refused = refusal("start", "vm0")
         set_meta("vm0-clone", "target-role", "Started")
         for text in refused, condition("boot-constrained")["text"]:
-            assert remedy in text and "delete" not in text
+            assert advice in text and "delete" not in text
 
 
 def test_maintenance_is_named_with_its_end(cluster):
-    for command, remedy in (
+    for command, advice in (
             ("crm_attribute --name=maintenance-mode --update=true",
              "pcs property set maintenance-mode=false"),
             ("crm_attribute --node=node2 --name=maintenance --update=true",
@@ -128,11 +128,11 @@ def test_maintenance_is_named_with_its_end(cluster):
         cluster.reset("protected")
         kemarictl("edit", "vm0", "--memory=512M")
         run(*command.split())
-        assert remedy in refusal("stop", "vm0")
+        assert advice in refusal("stop", "vm0")
         pending = condition("definition-pending")
-        assert remedy in pending["action"] and not pending["command"]
+        assert advice in pending["action"] and not pending["command"]
         if "crm_attribute" in command:
-            assert remedy in refusal("drain", "node2")
+            assert advice in refusal("drain", "node2")
 
 
 def test_standby_mode_until_the_next_reboot(cluster):

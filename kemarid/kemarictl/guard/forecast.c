@@ -364,7 +364,7 @@ static const char *describe_awaited(const struct kmr_ctl_evidence *evidence,
 
 /*
  * Without such a constraint, the guest would boot without its storage, or while
- * it runs at another site. So its deletion is no remedy.
+ * it runs at another site. So its deletion is never advised.
  */
 static const char *find_awaited(const struct kmr_ctl_evidence *evidence,
                                 const struct stage *stage,

@@ -39,22 +39,22 @@ def run(step, is_stalled=lambda silence_s: False):
     """Runs the step's command line, prints its output, and returns a Result."""
     result = Result()
     pending = step.interruption
-    heard = time.monotonic()
-    deadline = heard + HANG_S
+    received = time.monotonic()
+    deadline = received + HANG_S
     child = cluster.spawn(step.node, "setsid", "bash", "-c",
                           f"exec env --default-signal {step.command}")
     child.stdin.close()
     with child.stdout as pipe:
         while time.monotonic() < deadline:
             if not select.select([pipe], [], [], PATIENCE_S)[0]:
-                if is_stalled(time.monotonic() - heard):
+                if is_stalled(time.monotonic() - received):
                     _interrupt(child, step.node, "SIGINT")
                     result.output += "^C\n"
                     result.interrupted = True
                 continue
             if not (data := os.read(pipe.fileno(), 1 << 16)):
                 break
-            heard = time.monotonic()
+            received = time.monotonic()
             result.output += data.decode(errors="replace")
             if pending and result.output.count("\n") >= step.lines:
                 time.sleep(step.delay_ms / 1000)
