@@ -181,8 +181,8 @@ void kmr_ctl_redefinition_warn(struct kmr_ctl_plan *plan,
         if (g_str_equal(new->origin, vm->node)) {
             warn_of_origin(plan, new->domain, vm->node);
         }
-    } else if (new->origin &&
-               vm->replicated &&g_strcmp0(old_origin, new->origin) != 0) {
+    } else if (vm->replicated && new->origin &&
+               g_strcmp0(old_origin, new->origin) != 0) {
         warn_of_record(plan, vm, new->origin);
     }
 }

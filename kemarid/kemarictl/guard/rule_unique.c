@@ -71,21 +71,21 @@ static bool exists(const xmlNode *config, const char *vm)
            kmr_ctl_vm_resource_primitive(config, vm);
 }
 
-/* A VM that exists keeps any name. `new` is NULL if the XML is invalid. */
+/* A VM that exists keeps any name. `domain` is NULL if the XML is invalid. */
 static kmr_err check_name(const struct kmr_ctl_evidence *evidence,
                           const struct kmr_ctl_effect *effect,
-                          const struct kmr_ctl_domain *new)
+                          const struct kmr_ctl_domain *domain)
 {
     if (!exists(evidence->cluster->config, effect->vm)) {
         g_autofree char *name = kmr_vm_id_name(effect->vm);
 
-        return kmr_ctl_new_name_check(new ? new->name : name);
+        return kmr_ctl_new_name_check(domain ? domain->name : name);
     }
     const struct kmr_ctl_claim *namesake =
         KMR_INFO_FIND(evidence->claims, vm, effect->vm);
     const struct kmr_ctl_domain *known = namesake ? namesake->domain : NULL;
     /* An interrupted rename may have left the VM under both names. */
-    bool is_same = new != NULL &&known &&g_str_equal(known->uuid, new->uuid);
+    bool is_same = known && domain && g_str_equal(known->uuid, domain->uuid);
 
     if (effect->replaces && !is_same) {
         return kmr_ctl_fail(-EEXIST, "the cluster already has a VM named %s",

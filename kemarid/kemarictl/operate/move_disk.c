@@ -246,15 +246,25 @@ static kmr_err check(struct kmr_ctl_operation *op)
     if (turn_around(move)) {
         return plan_undo(op);
     }
+    struct found **links = NULL;
+
+    change->done = g_str_equal(move->old, move->new);
+    if (change->done) {
+        TRY(run_step(move, "query", &links));
+    }
+    if (change->done && !links && !op->resuming) {
+        kmr_ctl_plan_summarize(&op->plan, "disk %s of %s stays at %s.",
+                               change->name, change->vm, move->new);
+        return 0;
+    }
     kmr_ctl_plan_summarize(&op->plan, "disk %s of %s moves to %s on each host.",
                            change->name, change->vm, move->new);
     /* A host gives up only a replica that is stale by then. */
     KMR_CTL_PLAN(&op->plan, KMR_CTL_GIVE_UP, .vm = change->vm, .outdated = true,
                  .text = "The guest is handed over, and is unprotected during "
                          "two full resyncs.");
-    change->done = g_str_equal(move->old, move->new);
     if (change->done) {
-        return run_step(move, "query", NULL);
+        return 0;
     }
     TRY(check_vm(&op->vm));
     set_path(move, move->new);
