@@ -221,7 +221,8 @@ static kmr_err simulate(xmlNode **cib, xmlNode **ret_answer)
     xmlNode *answer = keep_root(kmr_xml_parse(out, strlen(out)));
     xmlNode *next = keep_root(kmr_xml_read_file(path));
 
-    if (!next || !kmr_xml_find(answer, AFTER)) {
+    /* A cluster without resources has no element AFTER. */
+    if (!next || !kmr_xml_child(answer, "revised_cluster_status")) {
         return kmr_ctl_fail(-EBADMSG, "crm_simulate has printed invalid XML");
     }
     *cib = next;
