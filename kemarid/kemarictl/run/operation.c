@@ -272,8 +272,8 @@ static kmr_err make_plan(struct kmr_ctl_operation *op)
     if (err) {
         return kmr_ctl_fail(err, "%s", error);
     }
-    TRY(check_node(op));
-    return check_preconditions(op);
+    TRY(check_preconditions(op));
+    return check_node(op);
 }
 
 /* Returns the exit status. */
