@@ -276,7 +276,8 @@ def test_promote_timeout_follows_an_edit(state, cib, settings_file,
     def timeout_s():
         return int(re.search(r"timeout=.(\d+)s", cib.read_text())[1])
 
-    Path("/run/stub-status.json").write_text('{"node": "node1", "pairs": []}')
+    Path("/run/stub-status.json").write_text(
+        '{"node": "node1", "quorate": true, "pairs": []}')
     cib.write_text(cib.read_text().replace("id='disks'",
                                            "id='kemari-attributes-vm0'"))
     kemarictl("edit", "vm0")
@@ -303,8 +304,9 @@ def volume(cib, fake_command):
     cib.write_text(cib.read_text().replace(escape("<devices/>"), escape(disk)))
     Path("/run/vm0.xml").write_text(DOMAIN.replace("<devices/>", disk))
     Path("/run/stub-status.json").write_text(json.dumps(dict(
-        node="node1", pairs=[dict(name="vm0", state="degraded",
-                                  primary=dict(node="node1"))])))
+        node="node1", quorate=True,
+        pairs=[dict(name="vm0", state="degraded",
+                    primary=dict(node="node1"))])))
     return set_mib
 
 
