@@ -39,7 +39,10 @@ class Tool(subprocess.Popen):
         assert self.stdin and self.stdout
         INPUT.write_text(cib)
         self.stdin.write(b"\0")
-        assert self.stdout.read(1) == b"\0", f"{self.args!r} fails on {cib}"
+        status = self.stdout.read(1)
+        assert status, f"{self.args!r} has ended"
+        if status != b"\0":
+            raise subprocess.CalledProcessError(status[0], self.args)
         return OUTPUT.read_text(), SAVED.read_text()
 
 
@@ -92,7 +95,11 @@ class Driver(contextlib.ExitStack):
                         for word in command)
         if command not in self.tools:
             self.tools[command] = self.enter_context(Tool(*command))
-        output, saved = self.tools[command].answer(text or world.cib())
+        try:
+            output, saved = self.tools[command].answer(text or world.cib())
+        except subprocess.CalledProcessError as error:
+            # crm_simulate cannot play a transition with a cycle of orderings.
+            return error.returncode, "", str(error)
         if path:
             Path(path).write_text(saved)
         return 0, output, ""
