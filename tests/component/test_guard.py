@@ -40,6 +40,15 @@ def test_the_preview_names_all_harm(seed, runs, workdir):
         assert set(approved) == {*trial.REAL, *trial.DECLARED}
 
 
+@pytest.mark.parametrize("cluster", [
+    pytest.param(100080, id="stop_makes_room_for_a_waiting_guest"),
+    pytest.param(100444, id="score_of_a_booted_guest_demotes_another")])
+def test_scores_follow_each_transition(cluster):
+    with Driver() as driver:
+        assert not [result.violation for result in trial.run(cluster, driver)
+                    if result.violation]
+
+
 @pytest.mark.parametrize("rule, violation", [
     ("boot", "promises a boot"), ("bystanders", "does not name it"),
     ("data", "lost without consent"), ("move", "not fit"),

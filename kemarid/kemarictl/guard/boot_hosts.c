@@ -142,6 +142,19 @@ static const char *find_data_obstacle(const struct kmr_info_pair *pair,
     return NULL;
 }
 
+const char **kmr_ctl_boot_hosts_with_data(const struct kmr_info_status *status,
+                                          const struct kmr_info_pair *pair)
+{
+    const char **nodes = NULL;
+
+    KMR_INFO_EACH(node, status->nodes) {
+        if (!find_data_obstacle(pair, node)) {
+            KMR_CTL_APPEND(nodes, node);
+        }
+    }
+    return nodes;
+}
+
 /* Returns the only node on which the guest can boot, or NULL. */
 static const char *only_node(const struct kmr_ctl_effect *effect,
                              const struct kmr_info_pair *pair)

@@ -16,4 +16,8 @@ struct kmr_ctl_boot *kmr_ctl_boot_hosts_inspect(
 /* Returns the list of the hosts without an obstacle. */
 const char **kmr_ctl_boot_hosts_able(const struct kmr_ctl_boot *boot);
 
+/* Returns the list of the nodes that have the current data of a stopped VM. */
+const char **kmr_ctl_boot_hosts_with_data(const struct kmr_info_status *status,
+                                          const struct kmr_info_pair *pair);
+
 #endif

@@ -268,21 +268,6 @@ static void find_upsets(struct kmr_ctl_evidence *evidence, struct stage *stage,
     }
 }
 
-/* Lets Pacemaker act, and makes the result the next stage. */
-static void advance(struct kmr_ctl_evidence *evidence, struct stage *stage,
-                    struct stage *anyway)
-{
-    find_upsets(evidence, stage, anyway);
-    /* A guest that has moved has no standby for a while. */
-    KMR_INFO_EACH(upset, evidence->upsets) {
-        if (upset->pair && kmr_ctl_schedule_survives(upset->fate)) {
-            kmr_ctl_schedule_set_running(stage->settled, upset->fate->id,
-                                         upset->fate->to, "");
-        }
-    }
-    *stage = (struct stage){ .cib = stage->settled };
-}
-
 /*
  * kemarid does not know that a host lacks a file, so Pacemaker may try that one
  * first. Returns that host if other resources would have to give way for it.
@@ -318,17 +303,16 @@ static const struct kmr_ctl_boot_host *find_decoy(
     return trial.upsets && host && host->fails_late ? host : NULL;
 }
 
-/* Takes `stage` to the moment at which the hosts have got their scores. */
+/* Takes `stage` to the moment at which the boots are enabled. */
 static kmr_err prepare_boots(struct kmr_ctl_evidence *evidence,
                              struct stage *stage, struct stage *anyway)
 {
     /* What a stop takes along is down until the boot, maybe for hours. */
     if (kmr_ctl_plan_find(evidence->plan, KMR_CTL_STOPS, NULL)) {
-        advance(evidence, stage, anyway);
+        find_upsets(evidence, stage, anyway);
+        *stage = (struct stage){ .cib = stage->settled };
     }
-    /* kemarid gives a host its score once the instance has started. */
     TRY(enable_boots(evidence, stage->cib));
-    advance(evidence, stage, anyway);
     KMR_INFO_EACH(boot, evidence->boots) {
         const char *vm = boot->effect->vm;
 
@@ -452,11 +436,20 @@ static bool needs_scheduler(const struct kmr_ctl_evidence *evidence)
 static xmlNode *look_ahead(const struct kmr_ctl_evidence *evidence)
 {
     const struct kmr_ctl_plan *plan = evidence->plan;
+    const struct kmr_info_status *status = evidence->cluster->status;
     xmlNode *cib = kmr_ctl_schedule_copy(evidence->cluster->cib);
     g_autoptr(GString) unused = g_string_new(NULL);
 
     /* The agent does this within a minute. */
     kmr_ctl_constraints_complete(kmr_xml_child(cib, "configuration"), unused);
+    /* A guest that waits for room or for another one boots when it can. */
+    KMR_INFO_EACH(pair, status->pairs) {
+        if (!*pair->primary.node) {
+            kmr_ctl_schedule_set_bootable(
+                cib, kmr_ctl_pair_status_resource(pair),
+                kmr_ctl_boot_hosts_with_data(status, pair), pair->owner);
+        }
+    }
     /* A maintenance only postpones what a move or a stop does to others. */
     if (kmr_ctl_plan_find(plan, KMR_CTL_MOVE | KMR_CTL_STOPS, NULL) &&
         !has_live_effect(plan)) {

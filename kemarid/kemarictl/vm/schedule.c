@@ -15,7 +15,9 @@
 #include "kemarictl/vm/task.h"
 
 #define SIMULATE_TIMEOUT_MS 60000u
-#define TRANSITIONS_MAX 3u
+#define TRANSITIONS_MAX 8u
+/* In a copy of the CIB, this attribute has the score that a start will set. */
+#define BOOT_SCORE "kemari-boot-score-"
 #define CONSTRAINTS "/cib/configuration/constraints"
 /* Without a preferred location, an opt-in cluster would run nothing. */
 #define RESTRICTS \
@@ -49,30 +51,40 @@ static void set_attribute(xmlNode *node_state, const char *name,
 }
 
 /* Without a `node`, this sets the score of all. */
-static void set_score(xmlNode *cib, const char *id, const char *node, int score)
+static void set_score(xmlNode *cib, const char *name, const char *node,
+                      int score)
 {
     KMR_XML_EACH(node_state, cib, "status/node_state") {
         if (!node || kmr_xml_prop_is(node_state, "uname", node)) {
-            set_attribute(node_state, kmr_ctl_text("master-%s", id),
-                          kmr_ctl_text("%d", score));
+            set_attribute(node_state, name, kmr_ctl_text("%d", score));
         }
     }
+}
+
+static void drop_boot_scores(xmlNode *cib, const char *id)
+{
+    kmr_xml_drop_all(cib,
+                     kmr_ctl_text("status//nvpair[@name='" BOOT_SCORE "%s']",
+                                  id));
 }
 
 void kmr_ctl_schedule_set_running(xmlNode *cib, const char *id,
                                   const char *primary, const char *standby)
 {
-    set_score(cib, id, NULL, KMR_SCORE_NEVER);
-    set_score(cib, id, standby, KMR_SCORE_SYNCHRONIZED);
-    set_score(cib, id, primary, KMR_SCORE_OWNER);
+    const char *name = kmr_ctl_text("master-%s", id);
+
+    drop_boot_scores(cib, id);
+    set_score(cib, name, NULL, KMR_SCORE_NEVER);
+    set_score(cib, name, standby, KMR_SCORE_SYNCHRONIZED);
+    set_score(cib, name, primary, KMR_SCORE_OWNER);
 }
 
 void kmr_ctl_schedule_set_bootable(xmlNode *cib, const char *id,
                                    const char **nodes, const char *last_owner)
 {
-    set_score(cib, id, NULL, KMR_SCORE_NEVER);
+    drop_boot_scores(cib, id);
     KMR_INFO_EACH(node, nodes) {
-        set_score(cib, id, node,
+        set_score(cib, kmr_ctl_text(BOOT_SCORE "%s", id), node,
                   g_str_equal(node, last_owner) ? KMR_SCORE_LAST_OWNER
                                                 : KMR_SCORE_MEMBER);
     }
@@ -230,6 +242,36 @@ static kmr_err simulate(xmlNode **cib, xmlNode **ret_answer)
     return 0;
 }
 
+/*
+ * Changes the scores as kemarid does after a transition. Even a rise matters: a
+ * negative colocation subtracts it from the score of the other guest.
+ */
+static void follow_transition(xmlNode *cib, const xmlNode *answer)
+{
+    KMR_XML_EACH(vm, answer,
+                 AFTER "/clone[@multi_state='true']/resource[node]"
+                       "[contains(@resource_agent, ':kemari:vm')]") {
+        const char *id = kmr_ctl_xml_str(vm, "@id");
+        const char *node = kmr_ctl_xml_str(vm, "node/@name");
+        xmlNode *state =
+            kmr_xml_findf(cib, "status/node_state[@uname='%s']", node);
+        const char *score =
+            kmr_ctl_xml_str(state, ".//nvpair[@name='" BOOT_SCORE "%s']/@value",
+                            id);
+        bool started =
+            kmr_xml_findf(answer, ACTIONS_OF "[@action='start'][@node='%s']",
+                          id, node);
+
+        if (kmr_info_contains(list_nodes(answer, AFTER, id), node) &&
+            !kmr_info_contains(list_nodes(answer, BEFORE, id), node)) {
+            /* A guest that has booted or moved has no standby for a while. */
+            kmr_ctl_schedule_set_running(cib, id, node, "");
+        } else if (started && *score) {
+            set_attribute(state, kmr_ctl_text("master-%s", id), score);
+        }
+    }
+}
+
 kmr_err kmr_ctl_schedule_settle(xmlNode **cib, struct kmr_ctl_fate ***ret_fates)
 {
     struct kmr_ctl_fate **fates = NULL;
@@ -247,6 +289,7 @@ kmr_err kmr_ctl_schedule_settle(xmlNode **cib, struct kmr_ctl_fate ***ret_fates)
         if (!kmr_xml_find(answer, ACTIONS)) {
             break;
         }
+        follow_transition(*cib, answer);
     }
     KMR_XML_EACH(instance, answers[0], BEFORE "//resource") {
         if (!KMR_INFO_FIND(fates, id, kmr_ctl_xml_str(instance, "@id"))) {

@@ -22,9 +22,11 @@ struct kmr_ctl_fate {
 /* Returns a copy of `cib`, which the next functions may change. */
 xmlNode *kmr_ctl_schedule_copy(const xmlNode *cib);
 
-/* These set kemarid's scores for the primitive `id`. A node may be "". */
+/* Sets kemarid's scores for the primitive `id`. A node may be "". */
 void kmr_ctl_schedule_set_running(xmlNode *cib, const char *id,
                                   const char *primary, const char *standby);
+
+/* Gives each of `nodes` a score for a boot, once its instance has started. */
 void kmr_ctl_schedule_set_bootable(xmlNode *cib, const char *id,
                                    const char **nodes, const char *last_owner);
 
