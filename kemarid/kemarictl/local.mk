@@ -135,6 +135,8 @@ kemarictl_SOURCES = \
 	%D%/monitor/overview.c %D%/monitor/overview.h \
 	%D%/monitor/report.c \
 	%D%/monitor/status.c \
+	%D%/monitor/status_details.c %D%/monitor/status_details.h \
+	%D%/monitor/status_table.c %D%/monitor/status_table.h \
 	%D%/monitor/streams.c \
 	%D%/monitor/summary.c %D%/monitor/summary.h \
 	%D%/guard/boot_hosts.c %D%/guard/boot_hosts.h \

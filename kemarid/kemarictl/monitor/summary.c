@@ -14,6 +14,27 @@
 
 /* ---- One VM ---- */
 
+/* kemarid records a stop at the kill, but hung storage keeps QEMU alive. */
+const char *kmr_ctl_summary_state(const struct kmr_info_pair *pair)
+{
+    return kmr_ctl_pair_status_has_stuck_qemu(pair)
+               ? "stopping"
+               : kmr_ctl_pair_status_state(pair);
+}
+
+bool kmr_ctl_summary_has_progress(const struct kmr_info_pair *pair)
+{
+    return kmr_ctl_pair_status_is(pair, "syncing") ||
+           kmr_ctl_pair_status_is(pair, "migrating");
+}
+
+const char *kmr_ctl_summary_since(const struct kmr_info_pair *pair)
+{
+    return *pair->since
+               ? kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(pair->since))
+               : "";
+}
+
 const char *kmr_ctl_summary_backup_age(const struct kmr_ctl_cluster *cluster,
                                        const char *vm)
 {

@@ -30,6 +30,15 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_ctl_facts *facts,
 /* Prints the first line of a monitoring plugin, such as "OK: TEXT". */
 void kmr_ctl_summary_print(const char *verdict, const char *text);
 
+/* Returns the state that `status` shows. */
+const char *kmr_ctl_summary_state(const struct kmr_info_pair *pair);
+
+/* Returns true if `pair->progress` belongs to that state. */
+bool kmr_ctl_summary_has_progress(const struct kmr_info_pair *pair);
+
+/* Returns the time of the last state change, or "" if it is unknown. */
+const char *kmr_ctl_summary_since(const struct kmr_info_pair *pair);
+
 /* Returns the most important remark on a VM, or "", as a scratch value. */
 const char *kmr_ctl_summary_note(const struct kmr_ctl_cluster *cluster,
                                  const struct kmr_info_pair *pair);
