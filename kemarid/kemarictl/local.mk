@@ -88,6 +88,7 @@ kemarictl_SOURCES = \
 	%D%/vm/inheritance.c %D%/vm/inheritance.h \
 	%D%/vm/virtual_domain.c %D%/vm/virtual_domain.h \
 	%D%/vm/vm.c %D%/vm/vm.h \
+	%D%/vm/vm_needs.c %D%/vm/vm_steps.c \
 	%D%/vm/vm_resource.c %D%/vm/vm_resource.h \
 	%D%/run/approval.c %D%/run/approval.h \
 	%D%/run/consent.c %D%/run/consent.h \

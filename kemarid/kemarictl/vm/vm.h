@@ -18,6 +18,9 @@
 #include "kemarictl/vm/vm_resource.h"
 #include "kemarictl/vm/cluster.h"
 
+/* kemarid may inspect the images before it answers. */
+#define KMR_CTL_VM_INSPECT_TIMEOUT_MS 120000
+
 /* A replica is one node's copy of the disks. */
 struct kmr_ctl_replica {
     char node[KMR_NODE_MAX];
@@ -59,6 +62,8 @@ struct kmr_ctl_vm {
     struct kmr_ctl_unfinished unfinished;
 };
 
+/* ---- The view (vm.c) ---- */
+
 /*
  * Updates the status of the VM `vm->name`, which need not exist. Even after a
  * failure, `vm->pair` is not NULL.
@@ -77,6 +82,9 @@ kmr_err kmr_ctl_vm_view(struct kmr_ctl_vm *vm,
 
 /* Updates only `resource`, for a wait. Returns -ENOENT if the VM has none. */
 kmr_err kmr_ctl_vm_update_resource(struct kmr_ctl_vm *vm);
+
+/* Loads `parts` of the snapshot. A failure leaves the view as it was. */
+kmr_err kmr_ctl_vm_load_parts(struct kmr_ctl_vm *vm, unsigned parts);
 
 /* Frees the members of `vm`. The attribute does so at the end of a scope. */
 void kmr_ctl_vm_clear(struct kmr_ctl_vm *vm);
@@ -98,6 +106,8 @@ const char *kmr_ctl_vm_data_node(const struct kmr_ctl_vm *vm);
  */
 bool kmr_ctl_vm_await_hashing(const struct kmr_ctl_vm *vm,
                               struct kmr_ctl_wait *wait);
+
+/* ---- What a command needs (vm_needs.c) ---- */
 
 /* Fails unless the loaded VM meets `needs`, a set of enum kmr_ctl_need. */
 kmr_err kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs);
@@ -124,6 +134,8 @@ kmr_err kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm);
  * without fencing or after a fabric device's.
  */
 kmr_err kmr_ctl_vm_check_no_writer(const struct kmr_ctl_vm *vm);
+
+/* ---- The steps that many commands share (vm_steps.c) ---- */
 
 /*
  * Makes this node's replica of a stopped VM the only current one. Unlike
