@@ -268,6 +268,7 @@ kemarictl_SOURCES = \
 	%D%/helper/replica_store.c \
 	%D%/helper/request_fencing.c \
 	%D%/helper/requests.c \
+	%D%/helper/store_closed.c %D%/helper/store_open.c %D%/helper/store_steps.h \
 	%D%/helper/verdict.c %D%/helper/verdict.h \
 	%D%/main.c
 kemarictl_CFLAGS = $(AM_CFLAGS) -DKMR_PKGLIBEXECDIR='"$(pkglibexecdir)"'
