@@ -260,9 +260,11 @@ kemarictl_SOURCES = \
 	%D%/helper/guard_dbus.c \
 	%D%/helper/node_task.c \
 	%D%/helper/ocf_action.c \
+	%D%/helper/ocf_fallback.c %D%/helper/ocf_fallback.h \
 	%D%/helper/off_verdict.c %D%/helper/off_verdict.h \
 	%D%/helper/prepare_boot.c \
 	%D%/helper/prepare_tpm.c \
+	%D%/helper/qemu_stop.c %D%/helper/qemu_stop.h \
 	%D%/helper/qualify.c \
 	%D%/helper/redefined.c \
 	%D%/helper/replica_store.c \
