@@ -228,9 +228,11 @@ kemarictl_SOURCES = \
 	%D%/adopt/adopt_plan.c %D%/adopt/adopt_plan.h \
 	%D%/adopt/backing_chain.c %D%/adopt/backing_chain.h \
 	%D%/adopt/pending_changes.c %D%/adopt/pending_changes.h \
+	%D%/adopt/pipe_migration.c %D%/adopt/pipe_migration.h \
 	%D%/adopt/ram_holder.c %D%/adopt/ram_holder.h \
 	%D%/adopt/ram_stream.c %D%/adopt/ram_stream.h \
 	%D%/adopt/release.c %D%/adopt/release.h \
+	%D%/adopt/split_state.c %D%/adopt/split_state.h \
 	%D%/adopt/transfer_back.c %D%/adopt/transfer_back.h \
 	%D%/adopt/transfer_live.c %D%/adopt/transfer_live.h \
 	%D%/adopt/transfer_roms.c %D%/adopt/transfer_roms.h \

@@ -10,6 +10,7 @@
 
 #include "core/phase.h"
 #include "hypervisor/saved_state.h"
+#include "kemarictl/adopt/split_state.h"
 #include "kemarictl/adopt/transfer_live.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/adopt/transfer_tpm.h"
@@ -67,7 +68,7 @@ static kmr_err restore(struct kmr_ctl_transfer *transfer, bool maps)
 
     TRY(kmr_ctl_transfer_save_check(transfer));
     if (!maps) {
-        TRY(kmr_ctl_transfer_live_join(transfer));
+        TRY(kmr_ctl_split_state_join(transfer));
         kmr_ctl_undo_space_free(transfer->vm);
     }
     TRY(kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL));

@@ -4,8 +4,7 @@
 
 /*
  * Saves a guest by a live migration (docs/design/operations.md). The result is
- * a split state: its file lacks the RAM (ram_stream.h), which the new QEMU maps
- * without a copy.
+ * a split state (split_state.h), whose RAM the new QEMU maps without a copy.
  *
  * The functions block, and follow error.h.
  */
@@ -34,11 +33,5 @@ kmr_err kmr_ctl_transfer_live_has_paused(const char *vm);
 
 /* Resumes the guest in that case. */
 kmr_err kmr_ctl_transfer_live_abandon(const char *vm);
-
-/* Returns true if the saved state is split, and its RAM is gone. */
-bool kmr_ctl_transfer_live_is_lost(const struct kmr_ctl_transfer *transfer);
-
-/* Writes the RAM into the saved state, if that is split. */
-kmr_err kmr_ctl_transfer_live_join(const struct kmr_ctl_transfer *transfer);
 
 #endif

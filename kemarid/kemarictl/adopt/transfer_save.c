@@ -22,6 +22,7 @@
 #include "common/loop.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/adopt/split_state.h"
 #include "kemarictl/adopt/transfer_roms.h"
 #include "kemarictl/adopt/transfer_xml.h"
 #include "kemarictl/disk/replica_images.h"
@@ -198,7 +199,7 @@ static const char *find_objection(const struct kmr_ctl_transfer *transfer,
     if (!transfer->evidence || strcmp(magic, COMPLETE_MAGIC) != 0) {
         return "it is incomplete";
     }
-    if (kmr_ctl_transfer_live_is_lost(transfer)) {
+    if (kmr_ctl_split_state_is_lost(transfer)) {
         return "the process that held its RAM has ended";
     }
     if (changed) {

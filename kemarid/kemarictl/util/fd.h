@@ -7,8 +7,13 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include <glib.h>
+
 /* Closes a descriptor when its variable goes out of scope. */
 #define KMR_CTL_FD_AUTO __attribute__((cleanup(kmr_ctl_fd_close)))
+
+/* g_autoptr(FILE) does the same for a stream. */
+G_DEFINE_AUTOPTR_CLEANUP_FUNC(FILE, fclose)
 
 /* Yields a path of the open file, which lasts until the end of the block. */
 #define KMR_CTL_FD_PATH(fd) kmr_ctl_fd_path(fd, (char[32]){ 0 })

@@ -1,0 +1,151 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * libvirt migrates only to another host, so the migration is started on QEMU's
+ * monitor. See pipe_migration.h.
+ */
+#include "kemarictl/adopt/pipe_migration.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "hypervisor/qmp.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/progress.h"
+#include "kemarictl/vm/local_domain.h"
+
+#define TIMEOUT_MS 120000u /* for QEMU's next reply or data */
+#define PIPE_BYTES (1 << 20)
+/* Auto-converge has nearly stopped the vCPUs after about 20 passes. */
+#define PASSES_MAX 50
+
+static kmr_err start_migration(const char *vm, bool one_pass, int pipe_fd)
+{
+    const char *const commands[] = {
+        one_pass ? "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
+                   "{\"downtime-limit\": 0}}"
+                 : "{\"execute\": \"migrate-set-capabilities\", \"arguments\": "
+                   "{\"capabilities\": [{\"capability\": \"auto-converge\", "
+                   "\"state\": true}]}}",
+        "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
+        "{\"max-bandwidth\": 1099511627776}}",
+        "{\"execute\": \"migrate\", \"arguments\": {\"uri\": \"fd:kemari\"}}",
+    };
+    /* A child inherits no descriptor, so the shell opens the pipe again. */
+    g_autofree char *path =
+        g_strdup_printf("/proc/%d/fd/%d", (int)getpid(), pipe_fd);
+    g_autofree char *domain = NULL;
+
+    TRY(kmr_ctl_program_virsh_domain(vm, &domain));
+    TRY(kmr_ctl_program_run(
+        KMR_ARGV("sh", "-c", "exec \"$@\" 3>\"$0\"", path, "virsh", "--connect",
+                 kmr_ctl_program_libvirt_uri(), "qemu-monitor-command",
+                 "--pass-fds=3", domain, "getfd", "{\"fdname\": \"kemari\"}"),
+        NULL, TIMEOUT_MS, NULL));
+    for (size_t i = 0; i < G_N_ELEMENTS(commands); i++) {
+        TRY(kmr_ctl_local_domain_qmp(vm, commands[i], NULL));
+    }
+    return 0;
+}
+
+struct source {
+    int fd;
+    uint64_t bytes, bytes_max;
+    const char *failure; /* why reading was given up, or NULL */
+};
+
+static bool is_interrupted(void)
+{
+    sigset_t pending;
+
+    sigpending(&pending);
+    return sigismember(&pending, SIGINT) || sigismember(&pending, SIGTERM);
+}
+
+static ssize_t read_source(void *cookie, char *data, size_t size)
+{
+    struct source *source = cookie;
+    struct pollfd readable = { source->fd, POLLIN, 0 };
+    ssize_t bytes;
+
+    if (is_interrupted()) {
+        source->failure = "it was interrupted";
+    } else if (source->bytes > source->bytes_max) {
+        source->failure = "the guest's memory changes too fast";
+    } else if (TEMP_FAILURE_RETRY(poll(&readable, 1, TIMEOUT_MS)) != 1) {
+        source->failure = "QEMU has stopped sending";
+    }
+    if (source->failure || (bytes = read(source->fd, data, size)) < 0) {
+        return -1;
+    }
+    source->bytes += (uint64_t)bytes;
+    /* Zero pages are not sent, and dirty ones again, so there is no total. */
+    kmr_ctl_progress_bytes("  memory copied", source->bytes, 0);
+    return bytes;
+}
+
+/* The stream also ends if QEMU fails while it saves the devices. */
+static kmr_err check_completed(const char *vm, bool one_pass)
+{
+    json_auto_t *info = NULL;
+
+    TRY(kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-migrate"), &info));
+    if (one_pass && kmr_ctl_json_int(json_object_get(info, "ram"),
+                                     "dirty-sync-count") > 2) {
+        return kmr_ctl_fail(-ENOTSUP, "this QEMU can lose pages without KVM");
+    }
+    if (!kmr_ctl_json_is(info, "status", "completed")) {
+        return kmr_ctl_fail(-EIO, "its status is '%s' %s",
+                            kmr_ctl_json_str(info, "status"),
+                            kmr_ctl_json_str(info, "error-desc"));
+    }
+    return 0;
+}
+
+/* Closing the pipe cancels the migration. */
+kmr_err kmr_ctl_pipe_migration_run(const char *vm, bool one_pass,
+                                   struct kmr_ctl_ram_stream stream,
+                                   const struct kmr_ctl_ram_holder *holder)
+{
+    struct source source = { .bytes_max = PASSES_MAX * stream.ram_bytes };
+    g_autofree char *buffer = g_malloc(PIPE_BYTES);
+    g_autoptr(FILE) in =
+        fopencookie(&source, "r",
+                    (cookie_io_functions_t){ .read = read_source });
+    int ends[2];
+
+    if (!in || pipe2(ends, O_CLOEXEC) != 0) {
+        return kmr_ctl_fail(-EIO, "cannot create a pipe: %s", strerror(errno));
+    }
+    source.fd = ends[0];
+    stream.in = in;
+    fcntl(source.fd, F_SETPIPE_SZ, PIPE_BYTES);
+    setvbuf(in, buffer, _IOFBF, PIPE_BYTES);
+    int err = start_migration(vm, one_pass, ends[1]);
+
+    close(ends[1]);
+    if (err) {
+        close(source.fd);
+        return err;
+    }
+    err = kmr_ctl_ram_stream_split(&stream, holder);
+    close(source.fd);
+    if (feof(in)) {
+        TRY(check_completed(vm, one_pass));
+    }
+    if (!err) {
+        return 0;
+    }
+    if (source.failure) {
+        return kmr_ctl_fail(err, "%s", source.failure);
+    }
+    return kmr_ctl_fail(err, "%s",
+                        err == -EBADMSG ? "its stream has an unknown format"
+                                        : strerror(-err));
+}
