@@ -130,6 +130,7 @@ kemarictl_SOURCES = \
 	%D%/monitor/hosts.c %D%/monitor/hosts.h \
 	%D%/monitor/incident.c %D%/monitor/incident.h \
 	%D%/monitor/incident_json.c %D%/monitor/incident_json.h \
+	%D%/monitor/incident_phases.c %D%/monitor/incident_phases.h \
 	%D%/monitor/metrics.c \
 	%D%/monitor/notification.c %D%/monitor/notification.h \
 	%D%/monitor/notify.c \

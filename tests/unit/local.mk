@@ -193,6 +193,7 @@ tests_unit_test_dump_limit_SOURCES = tests/unit/test_dump_limit.c \
 	kemarid/daemon/guest_agent.c kemarid/daemon/guest_watch.c
 tests_unit_test_events_SOURCES = tests/unit/test_events.c \
 	kemarid/kemarictl/monitor/incident.c kemarid/kemarictl/monitor/incident_json.c \
+	kemarid/kemarictl/monitor/incident_phases.c \
 	kemarid/kemarictl/monitor/availability.c \
 	kemarid/kemarictl/monitor/notification.c \
 	kemarid/kemarictl/util/timestamp.c

@@ -2,7 +2,7 @@
 /*
  * Follows each VM's owner and standby through the history. An isolated node
  * adds its own view later, so most events count only if they come from one
- * of those two. incident.c explains the phases.
+ * of those two. incident_phases.c explains the phases.
  */
 #include "kemarictl/monitor/availability.h"
 
@@ -29,6 +29,8 @@ struct guest {
     bool estimated; /* Only a failed host's disk dates the period. */
     bool restoring; /* The last restore has begun while it ran. */
 };
+
+/* ---- The periods of one VM ---- */
 
 static bool is_in(const struct guest *guest, enum kmr_period_state state)
 {
@@ -125,6 +127,8 @@ static void lose_standby(struct guest *guest,
         enter(guest, KMR_PERIOD_HELD, event);
     }
 }
+
+/* ---- A VM's events ---- */
 
 /* 0.2 has not recorded why it shut a guest down. */
 static bool is_planned(const struct kmr_history_event *event)
@@ -264,6 +268,8 @@ static void on_vm_event(struct guest *guest,
     }
 }
 
+/* ---- A host's events ---- */
+
 /* After a blackout, nobody has seen the fenced host leave. */
 static void on_fenced(struct guest *guest,
                       const struct kmr_history_event *event, bool is_owner)
@@ -358,6 +364,8 @@ static const struct kmr_history_event *find_last_sign(
     }
     return last == failure ? last : NULL;
 }
+
+/* ---- All events ---- */
 
 static struct guest *get_guest(const struct walk *walk, GHashTable *names,
                                const char *vm)

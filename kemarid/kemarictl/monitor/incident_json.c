@@ -137,26 +137,79 @@ static void append_shutdown(GString *text, const struct kmr_incident *incident,
     }
 }
 
+static void append_boot(GString *text, const struct kmr_incident *incident,
+                        const char *node)
+{
+    if (incident->running_s == 0 && incident->failure) {
+        g_string_append_printf(text, "did not boot on %s", node);
+        append_reason(text, incident->failure);
+    } else if (incident->running_s == 0) {
+        g_string_append_printf(text, "began to boot on %s", node);
+    } else {
+        g_string_append_printf(text, "booted on %s", node);
+        append_standby(text, incident);
+    }
+}
+
+static void append_failover(GString *text, const struct kmr_incident *incident,
+                            const char *node)
+{
+    if (incident->reason) {
+        g_string_append_printf(text, "%s on %s", incident->reason, node);
+    } else {
+        g_string_append_printf(text, "%s was lost", node);
+        append_reason(text, incident->symptom);
+    }
+    if (incident->running_s != 0) {
+        append_milestone(text, "; taken over by ", incident->new_primary,
+                         incident->start_s, incident->running_s);
+        append_standby(text, incident);
+    } else if (incident->takeover_failure) {
+        append_failed_takeover(text, incident);
+    } else if (incident->new_primary) {
+        g_string_append_printf(text, "; %s is waiting to take over",
+                               incident->new_primary);
+    } else {
+        g_string_append(text, "; no node took over");
+    }
+}
+
+static void append_handover(GString *text, const struct kmr_incident *incident,
+                            const char *node)
+{
+    if (incident->takeover_failure) {
+        g_string_append_printf(text, "left %s", node);
+        append_reason(text, incident->reason);
+        append_failed_takeover(text, incident);
+        return;
+    }
+    g_string_append_printf(text, "moved from %s to %s", node,
+                           incident->new_primary);
+    append_reason(text, incident->reason);
+    append_standby(text, incident);
+    append_hold(text, incident);
+}
+
+/* The incident is a node's new color, or what that has meant for a VM. */
+static void append_health(GString *text, const struct kmr_incident *incident,
+                          const char *node)
+{
+    if (incident->vm[0] == '\0') {
+        g_string_append_printf(text, "health is %s", incident->outcome);
+    } else {
+        g_string_append_printf(text, "%s because of the health of %s",
+                               incident->outcome, node);
+    }
+    append_reason(text, incident->reason);
+}
+
 static void append_incident(GString *text, const struct kmr_incident *incident)
 {
     const char *node = incident->node ? incident->node : "an unknown node";
 
-    if (incident->kind == KMR_INCIDENT_HEALTH && incident->vm[0] == '\0') {
-        g_string_append_printf(text, "health is %s", incident->outcome);
-        append_reason(text, incident->reason);
-        return;
-    }
     switch (incident->kind) {
     case KMR_INCIDENT_BOOT:
-        if (incident->running_s == 0 && incident->failure) {
-            g_string_append_printf(text, "did not boot on %s", node);
-            append_reason(text, incident->failure);
-        } else if (incident->running_s == 0) {
-            g_string_append_printf(text, "began to boot on %s", node);
-        } else {
-            g_string_append_printf(text, "booted on %s", node);
-            append_standby(text, incident);
-        }
+        append_boot(text, incident, node);
         break;
     case KMR_INCIDENT_ADOPTION:
         g_string_append_printf(text, "adopted on %s while it ran", node);
@@ -173,47 +226,19 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
         }
         break;
     case KMR_INCIDENT_COMMAND:
-        g_string_append_printf(text, "%s%s",
-                               strcmp(incident->outcome, "failed") == 0
-                                   ? "a command failed: "
-                                   : "",
-                               incident->reason);
+        if (g_str_equal(incident->outcome, "failed")) {
+            g_string_append(text, "a command failed: ");
+        }
+        g_string_append(text, incident->reason);
         break;
     case KMR_INCIDENT_SHUTDOWN:
         append_shutdown(text, incident, node);
         break;
     case KMR_INCIDENT_FAILOVER:
-        if (incident->reason) {
-            g_string_append_printf(text, "%s on %s", incident->reason, node);
-        } else {
-            g_string_append_printf(text, "%s was lost", node);
-            append_reason(text, incident->symptom);
-        }
-        if (incident->running_s != 0) {
-            append_milestone(text, "; taken over by ", incident->new_primary,
-                             incident->start_s, incident->running_s);
-            append_standby(text, incident);
-        } else if (incident->takeover_failure) {
-            append_failed_takeover(text, incident);
-        } else if (incident->new_primary) {
-            g_string_append_printf(text, "; %s is waiting to take over",
-                                   incident->new_primary);
-        } else {
-            g_string_append(text, "; no node took over");
-        }
+        append_failover(text, incident, node);
         break;
     case KMR_INCIDENT_HANDOVER:
-        if (incident->takeover_failure) {
-            g_string_append_printf(text, "left %s", node);
-            append_reason(text, incident->reason);
-            append_failed_takeover(text, incident);
-            break;
-        }
-        g_string_append_printf(text, "moved from %s to %s", node,
-                               incident->new_primary);
-        append_reason(text, incident->reason);
-        append_standby(text, incident);
-        append_hold(text, incident);
+        append_handover(text, incident, node);
         break;
     case KMR_INCIDENT_STANDBY_LOSS:
     case KMR_INCIDENT_STANDBY_STOP:
@@ -239,9 +264,7 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
         g_string_append(text, incident->reason);
         break;
     case KMR_INCIDENT_HEALTH:
-        g_string_append_printf(text, "%s because of the health of %s",
-                               incident->outcome, node);
-        append_reason(text, incident->reason);
+        append_health(text, incident, node);
         break;
     }
 }

@@ -91,10 +91,14 @@ static void add_outage(struct outbox *box, const struct kmr_incident *outage,
 {
     const struct kmr_history_event *end = outage->running;
     double length_s = (end ? outage->running_s : now_s) - outage->start_s;
-    bool is_due = outage->was_down ? end || length_s >= DOWN_MIN_S
-                                   : length_s >= HELD_MIN_S &&
-                                         !(end && IS(end->from, "TAKING_OVER"));
+    bool is_due;
 
+    if (outage->was_down) {
+        is_due = end || length_s >= DOWN_MIN_S;
+    } else {
+        is_due =
+            length_s >= HELD_MIN_S && !(end && IS(end->from, "TAKING_OVER"));
+    }
     /* A node that returns may know an earlier beginning of the same outage. */
     if (is_due &&
         !was_delivered(box, "guest-down", outage->vm, outage->first->time_us,
@@ -103,32 +107,52 @@ static void add_outage(struct outbox *box, const struct kmr_incident *outage,
     }
 }
 
+/* Returns NULL unless the incident says that a node's health is bad. */
+static const char *hardware_severity(const struct kmr_incident *incident)
+{
+    if (incident->kind != KMR_INCIDENT_HEALTH || *incident->vm) {
+        return NULL;
+    }
+    if (IS(incident->outcome, "red")) {
+        return "critical";
+    }
+    return IS(incident->outcome, "yellow") ? "warning" : NULL;
+}
+
+static bool is_failed_backup(const struct kmr_incident *incident)
+{
+    return incident->kind == KMR_INCIDENT_COMMAND &&
+           IS(incident->outcome, "failed") &&
+           IS(incident->first->object, "backup");
+}
+
+static bool runs_on_unprotected(const struct kmr_incident *incident)
+{
+    return incident->running && incident->kind != KMR_INCIDENT_BOOT &&
+           incident->kind != KMR_INCIDENT_SHUTDOWN && !incident->migrated;
+}
+
 static void add_incident(struct outbox *box,
                          const struct kmr_incident *incident, double now_s)
 {
     const char *text = kmr_ctl_incident_text(incident);
+    const char *hardware = hardware_severity(incident);
     enum kmr_incident_kind kind = incident->kind;
     const char *vm = incident->vm;
 
+    if (kind == KMR_INCIDENT_ADOPTION ||
+        (kind == KMR_INCIDENT_BOOT && !incident->was_down)) {
+        return; /* This VM has had no protection to lose. */
+    }
     if (kind == KMR_INCIDENT_OUTAGE) {
         add_outage(box, incident, text, now_s);
-    } else if (kind == KMR_INCIDENT_HEALTH && !*vm &&
-               (IS(incident->outcome, "yellow") ||
-                IS(incident->outcome, "red"))) {
-        add(box, "hardware",
-            IS(incident->outcome, "red") ? "critical" : "warning", vm,
-            incident->first, text);
-    } else if (kind == KMR_INCIDENT_COMMAND &&
-               IS(incident->outcome, "failed") &&
-               IS(incident->first->object, "backup")) {
+    } else if (hardware) {
+        add(box, "hardware", hardware, vm, incident->first, text);
+    } else if (is_failed_backup(incident)) {
         add(box, "backup-failed", "warning", vm, incident->first, text);
-    } else if (kind == KMR_INCIDENT_ADOPTION ||
-               (kind == KMR_INCIDENT_BOOT && !incident->was_down)) {
-        return; /* This VM has had no protection to lose. */
     } else if (incident->running && kind == KMR_INCIDENT_FAILOVER) {
         add(box, "takeover", "warning", vm, incident->running, text);
-    } else if (incident->running && kind != KMR_INCIDENT_BOOT &&
-               kind != KMR_INCIDENT_SHUTDOWN && !incident->migrated) {
+    } else if (runs_on_unprotected(incident)) {
         add(box, "protection-lost",
             kind == KMR_INCIDENT_STANDBY_LOSS ? "warning" : "info", vm,
             incident->running, text);
