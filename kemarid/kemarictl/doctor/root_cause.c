@@ -109,6 +109,17 @@ static void explain(struct entry *cause, struct entry *plight)
     }
 }
 
+/* Only an earlier one of the `entries` can be a cause of `plight`. */
+static void find_causes(struct entry *entries, struct entry *plight)
+{
+    for (struct entry *cause = entries; cause < plight; cause++) {
+        if (cause->finding &&
+            (cause->finding->row->explains & plight->finding->row->is)) {
+            explain(cause, plight);
+        }
+    }
+}
+
 static void mark_unmet(struct kmr_info_pair *pair,
                        struct kmr_ctl_finding *finding)
 {
@@ -140,13 +151,9 @@ static void diagnose_pair(struct kmr_info_pair *pair, struct entry *entries,
             mark_unmet(pair, entry->finding);
         }
     }
-    for (struct entry *plight = entries; plight < end; plight++) {
-        for (struct entry *cause = entries; plight->finding && cause < plight;
-             cause++) {
-            if (cause->finding &&
-                (cause->finding->row->explains & plight->finding->row->is)) {
-                explain(cause, plight);
-            }
+    for (struct entry *entry = entries; entry < end; entry++) {
+        if (entry->finding) {
+            find_causes(entries, entry);
         }
     }
     for (struct entry *entry = entries; entry < end; entry++) {
@@ -160,6 +167,18 @@ static void diagnose_pair(struct kmr_info_pair *pair, struct entry *entries,
 }
 
 /* ---- The cluster ---- */
+
+/* For the cluster, each case is as bad as for the VM that it harms most. */
+static void keep_worst(struct entry *worst, const struct entry *own,
+                       size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (own[i].finding && badness(&own[i]) > 0 &&
+            (!worst[i].finding || compare(&own[i], &worst[i]) < 0)) {
+            worst[i] = own[i];
+        }
+    }
+}
 
 struct kmr_ctl_finding **kmr_ctl_root_cause_diagnose(
     struct kmr_ctl_facts *facts)
@@ -186,18 +205,14 @@ struct kmr_ctl_finding **kmr_ctl_root_cause_diagnose(
         kmr_ctl_advice_judge_choices(facts, vm);
         /* Each interface shows a stale state as unknown. */
         vm->pair->stale |= vm->isolated;
-        for (size_t i = 0; i < count; i++) {
-            if (own[i].finding && badness(&own[i]) > 0 &&
-                (!worst[i].finding || compare(&own[i], &worst[i]) < 0)) {
-                worst[i] = own[i];
-            }
-        }
+        keep_worst(worst, own, count);
     }
     for (size_t i = 0; i < count; i++) {
-        if (all[i].part == KMR_CTL_PART_LOCAL && !worst[i].finding) {
-            worst[i] = all[i];
+        if (worst[i].finding) {
+            all[i] = worst[i];
+        } else if (all[i].part == KMR_CTL_PART_LOCAL) {
+            worst[i] = all[i]; /* This node's faults count without a VM. */
         }
-        all[i] = worst[i].finding ? worst[i] : all[i];
     }
     KMR_INFO_SET(facts->status, diagnosis, diagnosis_of(worst, count));
     return sorted(all, count);

@@ -209,20 +209,39 @@ static void new_line(GString *text, int depth)
     }
 }
 
+static const char *skip_space(const char *json)
+{
+    return json + strspn(json, " \t\r\n");
+}
+
+/* Skips a whole string, or else one character. */
+static const char *skip_token(const char *json)
+{
+    const char *end = json + 1;
+
+    if (*json != '"') {
+        return end;
+    }
+    end += strcspn(end, "\"\\");
+    while (end[0] == '\\' && end[1] != '\0') {
+        end += 2; /* An escaped quote does not end the string. */
+        end += strcspn(end, "\"\\");
+    }
+    return *end ? end + 1 : end;
+}
+
 void kmr_ctl_output_print_json(const char *json)
 {
     g_autoptr(GString) text = g_string_new(NULL);
     bool opens = false; /* The last token began an object or an array. */
     int depth = 0;
 
-    for (const char *c = json; *(c += strspn(c, " \t\r\n"));) {
+    for (const char *c = skip_space(json); *c;) {
         bool closes = *c == '}' || *c == ']';
-        const char *end = c + 1;
+        const char *end = skip_token(c);
 
-        while (*c == '"' && *(end += strcspn(end, "\"\\")) && *end++ == '\\') {
-            end += *end != '\0';
-        }
         depth -= closes;
+        /* An empty object or array stays on one line. */
         if (opens != closes) {
             new_line(text, depth);
         }
@@ -234,7 +253,7 @@ void kmr_ctl_output_print_json(const char *json)
         } else if (*c == ':') {
             g_string_append_c(text, ' ');
         }
-        c = end;
+        c = skip_space(end);
     }
     puts(text->str);
 }

@@ -153,11 +153,15 @@ static void apply_location(const xmlNode *scored, const char *role,
     int score = kmr_ctl_cib_score(prop(scored, "score"));
     /* Doubt never rules a node out. */
     struct kmr_ctl_rule_scope scope = { .node = node, .undecided = score >= 0 };
+    bool applies;
 
-    if (kmr_xml_is(scored, "rule")
-            ? kmr_ctl_cib_rule_holds(scored, &scope)
-            : g_ascii_strcasecmp(prop(scored, "node"), prop(node, "uname")) ==
-                  0) {
+    if (kmr_xml_is(scored, "rule")) {
+        applies = kmr_ctl_cib_rule_holds(scored, &scope);
+    } else {
+        applies =
+            g_ascii_strcasecmp(prop(scored, "node"), prop(node, "uname")) == 0;
+    }
+    if (applies) {
         verdict->allowed |= score >= 0;
         verdict->banned |= score == -KMR_CTL_INFINITY &&
                            (promoted || !kmr_ctl_cib_is_promoted(role));
@@ -277,16 +281,26 @@ gint64 kmr_ctl_intent_ticket_expiry(const xmlNode *primitive)
     return earliest;
 }
 
-enum kmr_end kmr_ctl_intent_end(const xmlNode *primitive, bool promoted)
+/* ---- The end of a resource ---- */
+
+static bool is_disabled(const xmlNode *primitive, bool promoted)
 {
     const char *role = meta(primitive, "target-role");
-    bool all_in_standby = true, all_banned = true;
 
     if (kmr_ctl_cib_is_stopped(role) ||
         kmr_ctl_cib_is_true(property(primitive, "stop-all-resources")) ||
-        strcmp(meta(primitive, "clone-max"), "0") == 0 ||
-        (promoted && (kmr_ctl_cib_is_unpromoted(role) ||
-                      strcmp(meta(primitive, "promoted-max"), "0") == 0))) {
+        strcmp(meta(primitive, "clone-max"), "0") == 0) {
+        return true;
+    }
+    return promoted && (kmr_ctl_cib_is_unpromoted(role) ||
+                        strcmp(meta(primitive, "promoted-max"), "0") == 0);
+}
+
+enum kmr_end kmr_ctl_intent_end(const xmlNode *primitive, bool promoted)
+{
+    bool all_in_standby = true, all_banned = true;
+
+    if (is_disabled(primitive, promoted)) {
         return KMR_END_DISABLED;
     }
     KMR_CTL_EACH_CHILD(constraint, section(primitive, "constraints")) {
@@ -311,13 +325,26 @@ enum kmr_end kmr_ctl_intent_end(const xmlNode *primitive, bool promoted)
 
 /* ---- Requirements ---- */
 
+static bool is_listed(const GArray *list, struct kmr_ctl_requirement wanted)
+{
+    for (unsigned i = 0; i < list->len; i++) {
+        auto old = g_array_index(list, struct kmr_ctl_requirement, i);
+
+        if (old.primitive == wanted.primitive &&
+            old.promoted == wanted.promoted &&
+            old.colocated == wanted.colocated && old.is_vms == wanted.is_vms) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Appends the primitives below `parent` that `id` names, like `how`. */
 static void require_below(GArray *list, const xmlNode *parent, const char *id,
                           struct kmr_ctl_requirement how)
 {
     KMR_CTL_EACH_CHILD(child, parent) {
         struct kmr_ctl_requirement each = how;
-        bool listed = false;
 
         if (kmr_xml_is(child, "group") || kmr_xml_is(child, "clone")) {
             require_below(list, child, id, how);
@@ -327,15 +354,7 @@ static void require_below(GArray *list, const xmlNode *parent, const char *id,
         }
         each.primitive = child;
         each.is_vms |= kmr_xml_prop_is(child, "provider", "kemari");
-        for (unsigned i = 0; i < list->len; i++) {
-            const struct kmr_ctl_requirement *old =
-                &g_array_index(list, struct kmr_ctl_requirement, i);
-
-            listed |=
-                old->primitive == child && old->promoted == each.promoted &&
-                old->colocated == each.colocated && old->is_vms == each.is_vms;
-        }
-        if (!listed) {
+        if (!is_listed(list, each)) {
             g_array_append_val(list, each);
         }
     }
@@ -409,12 +428,32 @@ static bool only_delays_boot(const xmlNode *order)
                                "[*/nvpair/@name='clone-min']/@id]") != NULL;
 }
 
+static void require_by_order(GArray *list, const xmlNode *order,
+                             struct kmr_ctl_requirement from)
+{
+    from.colocated = false;
+    if (names(prop(order, "then"), from.primitive) &&
+        is_startup(prop(order, "then-action")) && !only_delays_boot(order)) {
+        require(list, order, "first", prop(order, "first-action"), from);
+    }
+    require_sets(list, order, true, from);
+}
+
+static void require_by_colocation(GArray *list, const xmlNode *colocation,
+                                  struct kmr_ctl_requirement from)
+{
+    if (names(prop(colocation, "rsc"), from.primitive) &&
+        is_startup(prop(colocation, "rsc-role"))) {
+        require(list, colocation, "with-rsc", prop(colocation, "with-rsc-role"),
+                from);
+    }
+    require_sets(list, colocation, false, from);
+}
+
 static void require_directly(GArray *list, struct kmr_ctl_requirement from)
 {
     const xmlNode *primitive = from.primitive;
-    struct kmr_ctl_requirement ordered = from;
 
-    ordered.colocated = false;
     if (kmr_xml_is(primitive->parent, "group") &&
         !kmr_ctl_cib_is_false(meta(primitive, "ordered"))) {
         KMR_CTL_EACH_CHILD(member, primitive->parent) {
@@ -426,21 +465,10 @@ static void require_directly(GArray *list, struct kmr_ctl_requirement from)
     }
     KMR_CTL_EACH_CHILD(each, section(primitive, "constraints")) {
         if (is_mandatory_order(each)) {
-            if (names(prop(each, "then"), primitive) &&
-                is_startup(prop(each, "then-action")) &&
-                !only_delays_boot(each)) {
-                require(list, each, "first", prop(each, "first-action"),
-                        ordered);
-            }
-            require_sets(list, each, true, ordered);
+            require_by_order(list, each, from);
         } else if (kmr_xml_is(each, "rsc_colocation") &&
                    kmr_ctl_cib_score(prop(each, "score")) == KMR_CTL_INFINITY) {
-            if (names(prop(each, "rsc"), primitive) &&
-                is_startup(prop(each, "rsc-role"))) {
-                require(list, each, "with-rsc", prop(each, "with-rsc-role"),
-                        from);
-            }
-            require_sets(list, each, false, from);
+            require_by_colocation(list, each, from);
         }
     }
 }

@@ -74,6 +74,17 @@ bool kmr_ctl_move_show_copy(const struct kmr_info_pair *pair)
     return true;
 }
 
+/* A move needs a spare. Its copy may fail, or its node may refuse it. */
+static bool has_failed(const struct kmr_info_spare_plan *plan,
+                       const struct kmr_move_request *request, uint64_t age_ms)
+{
+    if (plan->failures != 0 && *plan->reason && age_ms >= STATUS_DELAY_MS) {
+        return true;
+    }
+    return g_str_equal(plan->obstacle, "no-node") && request->to[0] &&
+           age_ms >= NO_NODE_MS;
+}
+
 /* Waits until another QEMU, or none, has the `role`. */
 static kmr_err pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
                       const struct kmr_move_request *request)
@@ -86,7 +97,6 @@ static kmr_err pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
         KMR_CTL_SCRATCH_SCOPE;
         uint64_t now_ms = kmr_now_ms();
         g_autofree char *progress = NULL;
-        const struct kmr_info_spare_plan *plan;
 
         if (kmr_ctl_interrupt_is_pending()) {
             return kmr_ctl_fail(-EINTR, "interrupted");
@@ -103,12 +113,8 @@ static kmr_err pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
                          request->id)) {
             return 0;
         }
-        plan = &vm->pair->spare_plan;
-        if ((plan->failures != 0 && now_ms >= began_ms + STATUS_DELAY_MS &&
-             *plan->reason) ||
-            (g_str_equal(plan->obstacle, "no-node") && request->to[0] &&
-             now_ms >= began_ms + NO_NODE_MS)) {
-            return kmr_ctl_fail(-EIO, "%s", plan->reason);
+        if (has_failed(&vm->pair->spare_plan, request, now_ms - began_ms)) {
+            return kmr_ctl_fail(-EIO, "%s", vm->pair->spare_plan.reason);
         }
         progress = kmr_ctl_move_progress(vm->pair);
         if (kmr_ctl_wait_progress(&wait, "  %s", progress) ||

@@ -288,6 +288,23 @@ static kmr_err fetch_only_version(const struct session *session)
     return 0;
 }
 
+/* Returns -ENOENT if `owner` lacks the file. */
+static kmr_err fetch_original(const struct session *session, const char *owner)
+{
+    const struct kmr_info_nvram_label *label = &session->label;
+    /* An administrator may have changed the definition, or made a file. */
+    bool renamed = strcmp(owner, session->node) == 0 &&
+                   g_file_test(session->path, G_FILE_TEST_EXISTS);
+    const char *path =
+        label->has_path && !renamed ? label->path : session->path;
+
+    return install(session, owner, path, NULL);
+}
+
+/*
+ * Takes the variables from the first source that has them: the owner's file,
+ * shared storage, the published copy, or the hosts' files.
+ */
 static kmr_err fetch(const struct session *session)
 {
     const struct kmr_info_nvram_label *label = &session->label;
@@ -296,12 +313,7 @@ static kmr_err fetch(const struct session *session)
 
     /* The original also has the changes since the copy, such as a restore. */
     if (online) {
-        /* An administrator may have changed the definition, or made a file. */
-        bool renamed = strcmp(owner, session->node) == 0 &&
-                       g_file_test(session->path, G_FILE_TEST_EXISTS);
-        const char *path =
-            label->has_path && !renamed ? label->path : session->path;
-        int err = install(session, owner, path, NULL);
+        int err = fetch_original(session, owner);
 
         if (err != -ENOENT) {
             return err;
