@@ -8,13 +8,27 @@
 
 #define BURST_S 100e-6 /* The engine takes about this long to freeze. */
 
+/* These are the sizes of headers, and the offsets of their fields. */
 #define VLAN_BYTES 4
+#define VLAN_TYPE 2
 #define IPV4_BYTES 20
+#define IPV4_LENGTH 2
+#define IPV4_PROTOCOL 9
 #define IPV4_ADDRESSES 12
 #define IPV6_BYTES 40
+#define IPV6_NEXT_HEADER 6
 #define IPV6_ADDRESSES 8
 #define TCP_BYTES 20
+#define TCP_DATA_OFFSET 12
+#define TCP_FLAGS 13
 #define PORTS_BYTES 4
+
+/* What an IP header says about its payload. */
+struct payload {
+    size_t start, end; /* offsets in the packet */
+    uint8_t protocol;
+    uint32_t hosts; /* a hash of both addresses */
+};
 
 struct flow {
     bool asked;    /* The peer has spoken last. */
@@ -33,61 +47,93 @@ static uint32_t hash_pair(const uint8_t *data, size_t bytes)
     return MIN(first, second) * 65599 + MAX(first, second);
 }
 
-/* Gets the packet's flow. Returns false unless the packet says something. */
-static bool parse(const struct kmr_ctl_dialogs_packet *packet,
-                  uint32_t *ret_key)
+static uint16_t read_be16(const uint8_t *data)
 {
-    const uint8_t *data = packet->data;
-    uint16_t type = packet->protocol;
-    size_t at = 0, size = packet->captured, end;
-    uint8_t protocol;
-    uint32_t key;
+    return (uint16_t)(data[0] << 8 | data[1]);
+}
 
-    if (type == ETHERTYPE_VLAN && size >= VLAN_BYTES) {
-        type = (uint16_t)(data[2] << 8 | data[3]);
+/* Returns false unless a whole IP header was captured. */
+static bool parse_ip(const struct kmr_ctl_dialogs_packet *packet,
+                     struct payload *ret_payload)
+{
+    uint16_t type = packet->protocol;
+    size_t at = 0;
+
+    if (type == ETHERTYPE_VLAN && packet->captured >= VLAN_BYTES) {
+        type = read_be16(packet->data + VLAN_TYPE);
         at = VLAN_BYTES;
     }
-    /* A length of 0 stands for an offloaded packet of more than 64 KiB. */
-    if (type == ETHERTYPE_IP && size >= at + IPV4_BYTES) {
-        end = (size_t)(data[at + 2] << 8 | data[at + 3]);
-        end = end ? at + end : packet->bytes;
-        protocol = data[at + 9];
-        key = hash_pair(data + at + IPV4_ADDRESSES, sizeof(struct in_addr));
-        at += (size_t)(data[at] & 0xf) * 4;
-    } else if (type == ETHERTYPE_IPV6 && size >= at + IPV6_BYTES) {
-        end = packet->bytes;
-        protocol = data[at + 6];
-        key = hash_pair(data + at + IPV6_ADDRESSES, sizeof(struct in6_addr));
-        at += IPV6_BYTES;
-    } else {
+    const uint8_t *ip = packet->data + at;
+
+    if (type == ETHERTYPE_IP && packet->captured >= at + IPV4_BYTES) {
+        size_t length = read_be16(ip + IPV4_LENGTH);
+
+        *ret_payload = (struct payload){
+            .start = at + (size_t)(ip[0] & 0xf) * 4,
+            /* An offloaded packet of more than 64 KiB has the length 0. */
+            .end = length ? at + length : packet->bytes,
+            .protocol = ip[IPV4_PROTOCOL],
+            .hosts = hash_pair(ip + IPV4_ADDRESSES, sizeof(struct in_addr)),
+        };
+        return true;
+    }
+    if (type == ETHERTYPE_IPV6 && packet->captured >= at + IPV6_BYTES) {
+        *ret_payload = (struct payload){
+            .start = at + IPV6_BYTES,
+            .end = packet->bytes,
+            .protocol = ip[IPV6_NEXT_HEADER],
+            .hosts = hash_pair(ip + IPV6_ADDRESSES, sizeof(struct in6_addr)),
+        };
+        return true;
+    }
+    return false;
+}
+
+static bool is_bare_ack(const struct kmr_ctl_dialogs_packet *packet,
+                        const struct payload *payload)
+{
+    if (payload->protocol != IPPROTO_TCP ||
+        packet->captured < payload->start + TCP_BYTES) {
         return false;
     }
-    if ((protocol == IPPROTO_TCP || protocol == IPPROTO_UDP) &&
-        size >= at + PORTS_BYTES) {
-        key = key * 31 + hash_pair(data + at, PORTS_BYTES / 2);
+    const uint8_t *tcp = packet->data + payload->start;
+    size_t header_bytes = (size_t)(tcp[TCP_DATA_OFFSET] >> 4) * 4;
+
+    return !(tcp[TCP_FLAGS] & TH_SYN) &&
+           payload->end <= payload->start + header_bytes;
+}
+
+/* Returns the same key for both directions of a flow. */
+static uint32_t flow_key(const struct kmr_ctl_dialogs_packet *packet,
+                         const struct payload *payload)
+{
+    bool has_ports =
+        payload->protocol == IPPROTO_TCP || payload->protocol == IPPROTO_UDP;
+
+    if (!has_ports || packet->captured < payload->start + PORTS_BYTES) {
+        return payload->hosts;
     }
-    *ret_key = key;
-    /* Nobody waits for a bare acknowledgment. */
-    return protocol != IPPROTO_TCP || size < at + TCP_BYTES ||
-           data[at + 13] & TH_SYN ||
-           end > at + (size_t)(data[at + 12] >> 4) * 4;
+    return payload->hosts * 31 +
+           hash_pair(packet->data + payload->start, PORTS_BYTES / 2);
 }
 
 void kmr_ctl_dialogs_add(struct kmr_ctl_dialogs *dialogs,
                          const struct kmr_ctl_dialogs_packet *packet)
 {
-    uint32_t key;
+    struct payload payload;
 
     if (packet->from_guest && packet->time_s > dialogs->burst_s + BURST_S) {
         dialogs->bursts++;
         dialogs->burst_s = packet->time_s;
     }
-    if (!parse(packet, &key)) {
+    /* Nobody waits for a bare acknowledgment. */
+    if (!parse_ip(packet, &payload) || is_bare_ack(packet, &payload)) {
         return;
     }
     if (!dialogs->flows) {
         dialogs->flows = g_hash_table_new_full(NULL, NULL, NULL, g_free);
     }
+    uint32_t key = flow_key(packet, &payload);
     struct flow *flow =
         g_hash_table_lookup(dialogs->flows, GUINT_TO_POINTER(key));
 
