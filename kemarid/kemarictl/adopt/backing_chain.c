@@ -58,7 +58,6 @@ static const char *add_base(xmlNode *layer, const char *overlay,
                          header->backing, NULL);
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_PATH);
     struct stat status;
-    xmlNode *base;
 
     if (fd == -ELOOP) {
         return "it " KMR_SAFEPATH_REFUSED;
@@ -70,17 +69,30 @@ static const char *add_base(xmlNode *layer, const char *overlay,
     if (!S_ISREG(status.st_mode) && !S_ISBLK(status.st_mode)) {
         return "it is neither a file nor a block device";
     }
-    base = xmlNewChild(layer, NULL, BAD_CAST "backingStore", NULL);
-    kmr_xml_set(base, "type", S_ISBLK(status.st_mode) ? "block" : "file");
+    bool is_device = S_ISBLK(status.st_mode);
+    xmlNode *base = xmlNewChild(layer, NULL, BAD_CAST "backingStore", NULL);
+
+    kmr_xml_set(base, "type", is_device ? "block" : "file");
     kmr_xml_set(kmr_xml_ensure_child(base, "format"), "type",
                 header->backing_format);
     /* Only a link to a device is the same on all hosts. */
     kmr_xml_set(kmr_xml_ensure_child(base, "source"),
-                S_ISBLK(status.st_mode) ? "dev" : "file",
-                S_ISBLK(status.st_mode) ? path : real);
+                is_device ? "dev" : "file", is_device ? path : real);
     g_string_append_printf(report, "%-8s %s is based on %s (%s)\n", "chain",
                            overlay, real, header->backing_format);
     return NULL;
+}
+
+/* Returns true, and the header, if only that names a base of `layer`. */
+static bool has_undeclared_base(const struct kmr_ctl_disk *layer,
+                                const char *path, struct kmr_qcow2 *ret_header)
+{
+    if (kmr_xml_child(layer->element, "backingStore") || !path ||
+        strcmp(layer->format, "qcow2") != 0) {
+        return false;
+    }
+    return kmr_image_qcow2_header(path, ret_header) == 0 &&
+           ret_header->has_backing;
 }
 
 /* What stays incomplete is refused later, by the check of the domain. */
@@ -94,9 +106,7 @@ static void complete_disk(const struct kmr_ctl_disk *disk, GString *report)
         bool repeats = path && !g_hash_table_add(seen, (char *)path);
         struct kmr_qcow2 header;
 
-        if (kmr_xml_child(layer->element, "backingStore") || !path ||
-            strcmp(layer->format, "qcow2") != 0 ||
-            kmr_image_qcow2_header(path, &header) != 0 || !header.has_backing) {
+        if (!has_undeclared_base(layer, path, &header)) {
             layer = layer->backing;
             continue;
         }

@@ -79,10 +79,13 @@ static void pin_firmware(const struct kmr_ctl_domain *domain,
     xmlNode *root = domain->root, *loader;
     xmlNode *os = kmr_xml_find(root, "os[@firmware='efi'][not(loader/text())]");
     bool secure = false;
+
+    if (!os) {
+        return;
+    }
     g_autofree char *path =
-        os ? kmr_check_libvirt_loader(domain->dom, emulator,
-                                      kmr_ctl_program_libvirt_uri(), &secure)
-           : NULL;
+        kmr_check_libvirt_loader(domain->dom, emulator,
+                                 kmr_ctl_program_libvirt_uri(), &secure);
 
     if (!path) {
         return;
@@ -144,10 +147,9 @@ kmr_err kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
     pin_macs(domain->root, old_root, definition->xml);
     pin_machine(domain);
     /* The old image's place may not suit another storage mode. */
-    kmr_domxml_tpm_add_image(domain->root,
-                             old && previous->storage == definition->storage
-                                 ? old_root
-                                 : NULL,
+    bool keeps_mode = previous && previous->storage == definition->storage;
+
+    kmr_domxml_tpm_add_image(domain->root, keeps_mode ? old_root : NULL,
                              replicated);
     kmr_ctl_domain_set_replicated(domain, replicated);
     TRY(kmr_ctl_domain_refresh(domain));

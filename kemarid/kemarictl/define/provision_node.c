@@ -268,6 +268,28 @@ static kmr_err require_unused(const struct task *task, const char *path,
     return 0;
 }
 
+static kmr_err check_device(const struct task *task, const struct image *image,
+                            const struct kmr_image *found)
+{
+    const char *path = image->disk->path;
+    long long bytes = image->size.bytes;
+
+    if (found->allocated_bytes < (uint64_t)bytes) {
+        return kmr_ctl_fail(
+            -ENOSPC,
+            "the device %s has less than %lld bytes; extend or rescan it", path,
+            bytes);
+    }
+    if (!task->request->grow && found->data == KMR_IMAGE_UNKNOWN) {
+        kmr_ctl_obstacles_add(
+            &task->reply->actions,
+            "%s is too large to be proved empty; this node gets a standby "
+            "only after `kemarictl discard` there",
+            path);
+    }
+    return 0;
+}
+
 /* Checks an existing image, which must be empty unless its disk grows. */
 static kmr_err check_image(const struct task *task, const struct image *image)
 {
@@ -293,27 +315,14 @@ static kmr_err check_image(const struct task *task, const struct image *image)
         return kmr_ctl_fail(-EINVAL, "%s has %ju bytes; resize it to %lld",
                             path, (uintmax_t)found.virtual_bytes, bytes);
     }
-    if (grow && !is_device && access(path, W_OK) != 0) {
+    if (is_device) {
+        return check_device(task, image, &found);
+    }
+    if (grow && access(path, W_OK) != 0) {
         return kmr_ctl_fail(-errno, "kemarid cannot grow %s: %s", path,
                             strerror(errno));
     }
-    if (!is_device) {
-        return claim_room(task, image, path);
-    }
-    if (found.allocated_bytes < (uint64_t)bytes) {
-        return kmr_ctl_fail(
-            -ENOSPC,
-            "the device %s has less than %lld bytes; extend or rescan it", path,
-            bytes);
-    }
-    if (!grow && found.data == KMR_IMAGE_UNKNOWN) {
-        kmr_ctl_obstacles_add(
-            &task->reply->actions,
-            "%s is too large to be proved empty; this node gets a standby "
-            "only after `kemarictl discard` there",
-            path);
-    }
-    return 0;
+    return claim_room(task, image, path);
 }
 
 static kmr_err provide_device(const struct task *task,

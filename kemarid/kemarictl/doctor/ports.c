@@ -55,6 +55,12 @@ bool kmr_ctl_ports_are_down(char **links)
     return down;
 }
 
+/* ICMP also gives ECONNREFUSED, but leaves an entry in the error queue. */
+static bool was_reset(int fd, int error)
+{
+    return error == ECONNREFUSED && recv(fd, NULL, 0, MSG_ERRQUEUE) < 0;
+}
+
 /*
  * Unless the port `listens`, the host's kernel answers with a reset, and only
  * ICMP or silence gives a firewall away. Another row has a name that does not
@@ -69,7 +75,7 @@ static bool is_blocked(const char *host, long long port, bool listens)
     g_autofree char *service = g_strdup_printf("%lld", port);
     KMR_CTL_FD_AUTO int fd = -1;
     struct addrinfo *at;
-    bool blocked;
+    bool blocked = false;
 
     if (getaddrinfo(host, service, &hints, &at) != 0) {
         return false;
@@ -81,9 +87,9 @@ static bool is_blocked(const char *host, long long port, bool listens)
     /* A QEMU that has just taken the port gets a reset for the last ACK. */
     setsockopt(fd, SOL_TCP, TCP_QUICKACK, &off, sizeof(off));
     setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
-    blocked = fd >= 0 && connect(fd, at->ai_addr, at->ai_addrlen) != 0 &&
-              (listens || errno != ECONNREFUSED ||
-               recv(fd, NULL, 0, MSG_ERRQUEUE) >= 0);
+    if (fd >= 0 && connect(fd, at->ai_addr, at->ai_addrlen) != 0) {
+        blocked = listens || !was_reset(fd, errno);
+    }
     freeaddrinfo(at);
     return blocked;
 }

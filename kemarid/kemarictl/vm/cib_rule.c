@@ -148,6 +148,15 @@ static bool compares(const char *operation, int order)
             is_one_of(operation, (const char *[]){ "eq", "lte", "gte", NULL }));
 }
 
+/* Without a `type`, only "lt", "lte", "gt" and "gte" compare numbers. */
+static bool is_numeric(const char *type, const char *operation)
+{
+    if (type[0] != '\0') {
+        return strcmp(type, "string") != 0;
+    }
+    return operation[0] == 'l' || operation[0] == 'g';
+}
+
 static bool attribute_holds(const xmlNode *expression,
                             const struct kmr_ctl_rule_scope *scope)
 {
@@ -155,7 +164,6 @@ static bool attribute_holds(const xmlNode *expression,
     const char *type = kmr_ctl_cib_prop(expression, "type");
     const char *source = kmr_ctl_cib_prop(expression, "value-source");
     const char *wanted = kmr_ctl_cib_prop(expression, "value"), *value;
-    bool orders = operation[0] == 'l' || operation[0] == 'g';
 
     if (!scope->node || strcmp(type, "version") == 0 ||
         (source[0] != '\0' && strcmp(source, "literal") != 0) ||
@@ -169,7 +177,7 @@ static bool attribute_holds(const xmlNode *expression,
     if (!value) {
         return strcmp(operation, "ne") == 0;
     }
-    if (type[0] != '\0' ? strcmp(type, "string") != 0 : orders) {
+    if (is_numeric(type, operation)) {
         double a = g_ascii_strtod(value, NULL);
         double b = g_ascii_strtod(wanted, NULL);
 
@@ -298,6 +306,7 @@ static bool holds(const xmlNode *element,
     if (!kmr_xml_is(element, "rule") || depth == RULE_DEPTH_MAX) {
         return scope->undecided;
     }
+    /* One true child decides an "or", and one false child an "and". */
     any = kmr_xml_prop_is(element, "boolean-op", "or");
     KMR_CTL_EACH_CHILD(child, element) {
         if (holds(child, scope, depth + 1) == any) {

@@ -26,10 +26,11 @@ const char *kmr_ctl_pacemaker_node_state(const struct kmr_ctl_cluster *cluster,
 {
     const xmlNode *node = kmr_ctl_pacemaker_node(cluster, name);
     auto member = KMR_INFO_FIND(cluster->status->members, name, name);
+    bool is_up =
+        member ? member->corosync : kmr_xml_prop_is(node, "online", "true");
 
     if (!member || !member->responsive) {
-        if (member ? member->corosync
-                   : kmr_xml_prop_is(node, "online", "true")) {
+        if (is_up) {
             return "unreachable";
         }
         return kmr_xml_prop_is(node, "unclean", "true") ? "unclean" : "offline";

@@ -61,13 +61,12 @@ kmr_err kmr_ctl_protection_check_resource(struct kmr_ctl_vm *vm)
 {
     const char *name = vm->name;
     const struct kmr_info_pair unknown = { .name = name, .resource = "" };
+    const struct kmr_info_pair *pair = vm->pair->present ? vm->pair : &unknown;
 
     if (!vm->cluster.config) {
         QUIETLY(kmr_ctl_cluster_load(&vm->cluster, KMR_CTL_CLUSTER_CIB));
     }
-    switch (kmr_ctl_pacemaker_target_of(&vm->cluster, vm->pair->present
-                                                          ? vm->pair
-                                                          : &unknown)) {
+    switch (kmr_ctl_pacemaker_target_of(&vm->cluster, pair)) {
     case KMR_CTL_TARGET_NONE:
         return advise_resource(vm);
     case KMR_CTL_TARGET_STOPPED:
@@ -236,10 +235,11 @@ kmr_err kmr_ctl_protection_wait_replaced(struct kmr_ctl_vm *vm,
 
 static bool shows_suspension(const struct kmr_ctl_vm *vm, unsigned seconds)
 {
-    return seconds == 0 ? vm->suspended_s == 0
-                        : vm->suspended_s != 0 && !vm->standby[0] &&
-                              !*vm->pair->spare.node &&
-                              kmr_ctl_pair_status_is(vm->pair, "unprotected");
+    if (seconds == 0) {
+        return vm->suspended_s == 0;
+    }
+    return vm->suspended_s != 0 && !vm->standby[0] && !*vm->pair->spare.node &&
+           kmr_ctl_pair_status_is(vm->pair, "unprotected");
 }
 
 /*
