@@ -134,7 +134,7 @@ kemarictl_SOURCES = \
 	%D%/monitor/metrics.c \
 	%D%/monitor/notification.c %D%/monitor/notification.h \
 	%D%/monitor/notify.c \
-	%D%/monitor/overview.c %D%/monitor/overview.h \
+	%D%/monitor/overview.c \
 	%D%/monitor/report.c \
 	%D%/monitor/status.c \
 	%D%/monitor/status_details.c %D%/monitor/status_details.h \

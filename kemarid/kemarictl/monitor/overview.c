@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Collects the verdict, the hosts, the VMs and the incidents.
+ * Implements `overview`: the verdict, the hosts, the VMs and the incidents in
+ * one document, for a dashboard.
  *
  * Users other than root read a file that root publishes. If kemarid admitted
  * them, they could use up its connections and fail Pacemaker's actions.
  */
-#include "kemarictl/monitor/overview.h"
-
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
@@ -184,7 +183,10 @@ static struct kmr_info_overview describe(struct kmr_ctl_facts *facts,
     return overview;
 }
 
-/* The status comes last, so that a slow source does not make it old. */
+/*
+ * Returns a new overview, whose member `problem` reports a failure. The status
+ * comes last, so that a slow source does not make it old.
+ */
 static json_t *collect(struct kmr_ctl_cluster *cluster, unsigned parts)
 {
     KMR_CTL_SCRATCH_SCOPE;
@@ -214,11 +216,6 @@ static json_t *collect(struct kmr_ctl_cluster *cluster, unsigned parts)
 
     kmr_ctl_domain_add_names(json);
     return age_ms(json) > AGE_MAX_MS ? new_stale() : json_incref(json);
-}
-
-json_t *kmr_ctl_overview_collect(struct kmr_ctl_cluster *cluster)
-{
-    return collect(cluster, PACEMAKER_PARTS);
 }
 
 /* ---- The published file ---- */
@@ -293,7 +290,7 @@ static int overview_main(const struct kmr_ctl_args *args)
         return publish_forever();
     }
     overview = geteuid() == 0 || kmr_ctl_reading_is_member()
-                   ? kmr_ctl_overview_collect(&cluster)
+                   ? collect(&cluster, PACEMAKER_PARTS)
                    : read_published();
     json_object_set_new(overview, "age_ms",
                         json_integer((json_int_t)age_ms(overview)));
