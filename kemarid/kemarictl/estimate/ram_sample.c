@@ -97,18 +97,13 @@ static int larger_first(const void *left, const void *right)
     return (a->bytes < b->bytes) - (a->bytes > b->bytes);
 }
 
-/*
- * The guest's memory is the largest data mappings that add up to its size. A
- * query of QEMU would make libvirt mark the domain as tainted.
- */
-static int find_regions(pid_t pid, uint64_t memory_bytes, GArray *regions)
+/* Appends the process's data mappings whose size is a whole number of MiB. */
+static int list_regions(pid_t pid, GArray *regions)
 {
     g_autofree char *path = g_strdup_printf("/proc/%d/maps", (int)pid);
     g_autofree char *line = NULL;
     FILE *maps = fopen(path, "re");
-    uint64_t left = memory_bytes;
     size_t size = 0;
-    unsigned kept = 0;
 
     if (!maps) {
         return -errno;
@@ -126,6 +121,19 @@ static int find_regions(pid_t pid, uint64_t memory_bytes, GArray *regions)
     }
     /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it misses g_autofree. */
     fclose(maps);
+    return 0;
+}
+
+/*
+ * The guest's memory is the largest data mappings that add up to its size. A
+ * query of QEMU would make libvirt mark the domain as tainted.
+ */
+static int find_regions(pid_t pid, uint64_t memory_bytes, GArray *regions)
+{
+    uint64_t left = memory_bytes;
+    unsigned kept = 0;
+
+    TRY(list_regions(pid, regions));
     g_array_sort(regions, larger_first);
     for (unsigned i = 0; i < regions->len; i++) {
         struct region region = g_array_index(regions, struct region, i);
@@ -294,12 +302,26 @@ static void sleep_until(struct sampler *sampler, uint64_t time_us)
     }
 }
 
+/* On a busy host, a probe can take much longer than was planned. */
+static struct kmr_ctl_cost_point *point_for(struct kmr_ctl_cost_sample *sample,
+                                            uint64_t interval_us)
+{
+    uint64_t most_us = 2 * PROBE_FIRST_US;
+    size_t i = 0;
+
+    while (interval_us > most_us && i < KMR_CTL_COST_POINTS - 1) {
+        most_us *= PROBE_FACTOR;
+        i++;
+    }
+    return &sample->points[i];
+}
+
 /* Reads `count` pages twice. They stand for `weight` times as many. */
 static int probe(struct sampler *sampler, const uint64_t *pages, size_t count,
                  double weight, uint64_t interval_us,
                  struct kmr_ctl_cost_sample *sample)
 {
-    struct kmr_ctl_cost_point *point = sample->points;
+    struct kmr_ctl_cost_point *point;
     uint64_t began_us = kmr_now_us(), first_us, second_us;
 
     TRY(read_pages(sampler, pages, count, sampler->before));
@@ -308,13 +330,7 @@ static int probe(struct sampler *sampler, const uint64_t *pages, size_t count,
     began_us = kmr_now_us();
     TRY(read_pages(sampler, pages, count, sampler->after));
     second_us = (began_us + kmr_now_us()) / 2;
-    /* On a busy host, a probe can take much longer than was planned. */
-    for (uint64_t most_us = 2 * PROBE_FIRST_US;
-         second_us - first_us > most_us &&
-         point < &sample->points[KMR_CTL_COST_POINTS - 1];
-         most_us *= PROBE_FACTOR) {
-        point++;
-    }
+    point = point_for(sample, second_us - first_us);
     point->probes++;
     point->interval_s += (double)(second_us - first_us) / 1e6;
     for (size_t at = 0; at < count * PAGE; at += PAGE) {
@@ -438,8 +454,9 @@ int kmr_ctl_ram_sample(pid_t pid, uint64_t memory_bytes, size_t pages,
         .stride = (memory_bytes / PAGE + pages - 1) / pages,
     };
 
-    TRY(MIN(memory, 0));
-    TRY(MIN(pagemap, 0));
+    if (memory < 0 || pagemap < 0) {
+        return memory < 0 ? memory : pagemap;
+    }
     TRY(find_regions(pid, memory_bytes, regions));
     /* Page faults would distort the probes. */
     sampler.copies = mmap(NULL, BUFFER_BYTES, PROT_READ | PROT_WRITE,
