@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The guard asks the nodes what a definition needs, and who else uses it."""
 
+import os
 import re
+import stat
+from pathlib import Path
 
 import pytest
 
-from kmrtest.component import cases, kemarictl, run
+from kmrtest.component import cases, kemarictl, mount_tmpfs, run
 from kmrtest.mock import cluster as mock
 from kmrtest.mock.cluster import IMAGES
-from kmrtest.mock.kemarid import NODES, TOP
+from kmrtest.mock.kemarid import NODES, TOP, refusal
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
@@ -37,6 +40,39 @@ def write_with_export(name, number, protocol, host):
         f"<source protocol='{protocol}' name='pool/a'>{host}</source>",
         path.read_text().replace("'file'", "'network'", 1)))
     return path
+
+
+def write_with_device(name, number, device):
+    path = write(name, number, WORK / device)
+    path.write_text(path.read_text().replace("'file'", "'block'", 1)
+                    .replace("<source file=", "<source dev="))
+    return path
+
+
+def make_devices():
+    """Fakes the LUN with the paths sda and sdb, and the unrelated disk sdc."""
+    mount_tmpfs("/sys/dev/block")
+    for minor, (name, slaves, files) in enumerate([
+            ("sda", "", {"device/wwid": "naa.1"}),
+            ("sdb", "", {"device/wwid": "naa.1"}),
+            ("sdc", "", {"device/wwid": "naa.2"}),
+            ("sda/sda1", "", {"partition": "1"}),
+            ("sda/sda2", "", {"partition": "2"}),
+            ("mpath", "sda sdb", {"dm/uuid": "mpath-31"}),
+            ("mpath1", "mpath", {"dm/uuid": "part1-mpath-31"}),
+            ("lv0", "mpath1", {"dm/uuid": "LVM-0"}),
+            ("lv1", "mpath1", {"dm/uuid": "LVM-1"}),
+            ("loop", "", {"loop/backing_file": IMAGES / "vm0.img"})]):
+        directory = WORK / "sys" / name
+        # This major number is reserved for local use, and has no driver.
+        for file, text in (files | {"dev": f"60:{minor}"}).items():
+            (directory / file).parent.mkdir(parents=True, exist_ok=True)
+            (directory / file).write_text(f"{text}\n")
+        (directory / "slaves").mkdir()
+        for slave in slaves.split():
+            (directory / "slaves" / slave).symlink_to(WORK / "sys" / slave)
+        Path(f"/sys/dev/block/60:{minor}").symlink_to(directory)
+        os.mknod(WORK / directory.name, stat.S_IFBLK, os.makedev(60, minor))
 
 
 def add_virtual_domain(image):
@@ -91,6 +127,77 @@ def test_export_under_another_name_is_refused(cluster, protocol, first, second):
         "define", write_with_export("b", 8, protocol, second), "--disks=shared",
         status=1)
     run("umount", "/etc/hosts")
+
+
+def test_devices_that_overlap_are_refused(cluster):
+    cluster.reset()
+    make_devices()
+    for taken, refused, free in (("sda", "sdb sda1 mpath mpath1 lv0", "sdc"),
+                                 ("sda1", "sdb mpath mpath1 lv0", "sda2"),
+                                 ("lv0", "sda1 mpath", "lv1 sda2")):
+        kemarictl("define", write_with_device("a", 7, taken), REPLICATED)
+        for device in refused.split():
+            assert "belongs to the VM a" in kemarictl(
+                "define", write_with_device("b", 8, device), REPLICATED,
+                status=1)
+        for device in free.split():
+            kemarictl("define", write_with_device("b", 8, device), REPLICATED,
+                      "--dry-run")
+    assert "belongs to the VM vm0" in kemarictl(
+        "define", write_with_device("b", 8, "loop"), REPLICATED, status=1)
+
+
+@cases("host", named="<host name='192.0.2.{}'/>", configured="")
+def test_ceph_clusters_differ_by_their_fsid(cluster, host):
+    def define(name, number, fsid, status):
+        config = WORK / f"{name}.conf"
+        config.write_text(f"[global]\n\tfsid = {fsid:08}-0000-4000-8000-"
+                          f"{0:012}\nmon_host = [v2:192.0.2.{number}:3300]\n")
+        source = f"{host.format(number)}<config file='{config}'/>"
+        return kemarictl("define", write_with_export(name, number, "rbd",
+                                                     source),
+                         "--disks=shared", status=status)
+
+    cluster.reset()
+    define("a", 7, 1, 0)
+    assert "belongs to the VM a" in define("b", 8, 1, 1)
+    define("b", 8, 2, 0)
+    # This file does not describe the cluster of that monitor.
+    other = f"<host name='192.0.2.70'/><config file='{WORK}/a.conf'/>"
+    kemarictl("undefine", "a")
+    assert "belongs to the VM b" in kemarictl(
+        "define", write_with_export("c", 9, "rbd", other), "--disks=shared",
+        status=1)
+
+
+def test_new_image_needs_the_nodes(cluster):
+    """kemarid sends no task for a user other than root."""
+    cluster.reset("stopped")
+    cluster.kemarid.on_task = lambda _: refusal("permission denied")
+    (IMAGES / "link.img").symlink_to("vm1.img")
+    assert "permission denied" in kemarictl(
+        "define", write("vm0", 1, IMAGES / "link.img"), status=1)
+    assert "link.img" not in kemarictl("dumpxml", "vm0")
+
+
+def test_image_must_survive_a_reboot(cluster):
+    cluster.reset()
+    (IMAGES / "run").symlink_to("/run")
+    (WORK / "disk.xml").write_text(mock.DISK.replace(str(IMAGES), "/dev/shm"))
+    for words in (["move-disk", "vm0", "vda", "/run/moved.img"],
+                  ["move-disk", "vm0", "vda", IMAGES / "run/moved.img"],
+                  ["attach", "vm0", WORK / "disk.xml"],
+                  ["define", write("a", 7, "/tmp/a.img"), REPLICATED]):
+        assert "would be lost at a reboot" in kemarictl(*words, status=1)
+
+
+def test_relative_image_path_is_named(cluster):
+    cluster.reset()
+    (WORK / "disk.xml").write_text(mock.DISK.replace(f"{IMAGES}/", ""))
+    for words in (["attach", "vm0", WORK / "disk.xml"],
+                  ["define", write("a", 7, "data.img"), REPLICATED]):
+        assert "data.img is not an absolute path" in kemarictl(
+            *words, status=1, cwd=IMAGES)
 
 
 def test_guest_of_virtual_domain_keeps_what_it_has(cluster):

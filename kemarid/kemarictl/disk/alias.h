@@ -3,19 +3,36 @@
 #define KMR_KEMARICTL_DISK_ALIAS_H
 
 /*
- * Finds keys that all names of one image have in common on this node. The calls
- * block for a few seconds at most, and then go by the name.
+ * Finds out what the name of an image leads to on this node. The calls block
+ * for a few seconds at most, and then go by the name. The results are scratch
+ * values.
  */
 
 #include "kemarictl/disk/disk.h"
 
-/*
- * Returns a scratch value, whatever links and mounts lead to the file or the
- * device. A missing file is known by its directory.
- */
-const char *kmr_ctl_alias_of_path(const char *path);
+struct kmr_ctl_alias {
+    const char **keys;   /* Any two names of one image have one in common. */
+    const char **within; /* the keys of the disks and files that contain it */
+    const char *fsid;    /* of an RBD image's Ceph cluster; NULL if unknown */
+};
 
-/* Returns the keys of a network disk, for g_strfreev(). */
-char **kmr_ctl_alias_of_export(const struct kmr_ctl_disk *image);
+/*
+ * Follows any links, mounts and paths to a LUN. A missing file is known by its
+ * directory.
+ */
+struct kmr_ctl_alias kmr_ctl_alias_of_path(const char *path);
+
+/* Does the same for a network disk. */
+struct kmr_ctl_alias kmr_ctl_alias_of_export(const struct kmr_ctl_disk *image);
+
+/* Returns true if the two are one image, or if one contains the other. */
+bool kmr_ctl_alias_overlaps(const struct kmr_ctl_alias *one,
+                            const struct kmr_ctl_alias *other);
+
+/*
+ * Returns true if the system deletes the file `path` at a reboot. A tmpfs
+ * elsewhere than in /run, /dev or /tmp was mounted for that very purpose.
+ */
+bool kmr_ctl_alias_is_volatile(const char *path);
 
 #endif

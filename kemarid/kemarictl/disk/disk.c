@@ -47,9 +47,12 @@ static void add_exports(GStrvBuilder *names, const xmlNode *source)
 
     /* Without a <host>, ceph.conf names the monitors. */
     if (!kmr_xml_child(source, "host")) {
+        const char *config = kmr_ctl_xml_str(source, "config/@file");
+
         g_strv_builder_add(names,
-                           kmr_ctl_text("the export %s%s",
-                                        attribute(source, "protocol"), suffix));
+                           kmr_ctl_text("the export %s%s%s%s",
+                                        attribute(source, "protocol"), suffix,
+                                        *config ? " of " : "", config));
     }
     KMR_XML_EACH(host, source, "host") {
         const char *port =

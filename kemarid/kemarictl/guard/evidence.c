@@ -68,7 +68,7 @@ kmr_err kmr_ctl_evidence_gather(struct kmr_ctl_evidence *evidence)
     KMR_INFO_EACH(effect, evidence->plan->effects) {
         if (effect->kind == KMR_CTL_DEFINE && !effect->begun &&
             !evidence->hasty) {
-            kmr_ctl_rivals_find(evidence, effect);
+            TRY(kmr_ctl_rivals_find(evidence, effect));
         }
         if (boots(evidence, effect)) {
             KMR_CTL_APPEND(evidence->boots,

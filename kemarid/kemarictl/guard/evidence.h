@@ -66,7 +66,7 @@ struct kmr_ctl_evidence {
     const char **doubts; /* why that list may be incomplete */
 };
 
-/* Fills in all that the caller does not set. Only an `edit` can fail. */
+/* Fills in all that the caller does not set. An `edit` or rivals.h can fail. */
 kmr_err kmr_ctl_evidence_gather(struct kmr_ctl_evidence *evidence);
 
 /* Returns the status of `vm`, which is empty if kemarid does not know it. */

@@ -17,7 +17,7 @@ struct use {
     const char *path; /* of a file or a device, or NULL */
     const struct kmr_ctl_disk *image; /* or NULL */
     bool exclusive;
-    const char **keys; /* Two uses that share one are of the same thing. */
+    struct kmr_ctl_alias alias;
 };
 
 static void add_exclusive(struct use ***uses, const char *kind,
@@ -90,30 +90,35 @@ static struct use **list_new_uses(const char *xml, const char *old_xml)
 KMR_CTL_TASK(rivals, RIVALS_REQUEST, RIVALS_REPLY, .name = "rivals",
              .since = KMR_CTL_SINCE_0_4);
 
-static void find_keys(struct use **uses)
+static void find_aliases(struct use **uses)
 {
     KMR_INFO_EACH(use, uses) {
         if (use->path) {
-            KMR_CTL_APPEND(use->keys, kmr_ctl_alias_of_path(use->path));
+            use->alias = kmr_ctl_alias_of_path(use->path);
         } else if (use->image) {
-            g_auto(GStrv) aliases = kmr_ctl_alias_of_export(use->image);
-
-            KMR_INFO_EACH(alias, aliases) {
-                KMR_CTL_APPEND(use->keys, kmr_ctl_text("%s", alias));
-            }
+            use->alias = kmr_ctl_alias_of_export(use->image);
         }
-        KMR_CTL_APPEND(use->keys, use->name);
+        KMR_CTL_APPEND(use->alias.keys, use->name);
     }
 }
 
 static bool collide(const struct use *one, const struct use *other)
 {
-    KMR_INFO_EACH(key, one->keys) {
-        if (kmr_info_contains(other->keys, key)) {
-            return one->exclusive || other->exclusive;
+    return (one->exclusive || other->exclusive) &&
+           kmr_ctl_alias_overlaps(&one->alias, &other->alias);
+}
+
+static void check_lasting(struct use **uses, struct rivals_reply *reply)
+{
+    KMR_INFO_EACH(use, uses) {
+        if (use->image && use->image->writable &&
+            use->image->kind == KMR_CTL_DISK_FILE &&
+            kmr_ctl_alias_is_volatile(use->path)) {
+            KMR_CTL_APPEND(reply->rivals,
+                           kmr_ctl_text("%s would be lost at a reboot",
+                                        use->name));
         }
     }
-    return false;
 }
 
 static void compare(struct use **uses, const struct kmr_ctl_neighbor *neighbor,
@@ -121,7 +126,7 @@ static void compare(struct use **uses, const struct kmr_ctl_neighbor *neighbor,
 {
     struct use **others = list_uses(neighbor->domain);
 
-    find_keys(others);
+    find_aliases(others);
     KMR_INFO_EACH(ours, uses) {
         KMR_INFO_EACH(theirs, others) {
             if (!collide(ours, theirs)) {
@@ -164,7 +169,8 @@ static kmr_err rivals_run(const struct rivals_request *request,
     if (!kmr_ctl_settings()->vote_only) {
         kmr_ctl_neighbors_of_libvirt(false, &neighbors);
     }
-    find_keys(uses);
+    check_lasting(uses, reply);
+    find_aliases(uses);
     KMR_INFO_EACH(neighbor, neighbors) {
         if (is_same_vm(request, neighbor)) {
             continue;
@@ -180,8 +186,8 @@ static kmr_err rivals_run(const struct rivals_request *request,
 
 /* ---- All nodes ---- */
 
-void kmr_ctl_rivals_find(struct kmr_ctl_evidence *evidence,
-                         const struct kmr_ctl_effect *effect)
+kmr_err kmr_ctl_rivals_find(struct kmr_ctl_evidence *evidence,
+                            const struct kmr_ctl_effect *effect)
 {
     const char *former = effect->replaces ? effect->replaces : effect->vm;
     auto old = KMR_INFO_FIND(evidence->claims, vm, former);
@@ -194,13 +200,15 @@ void kmr_ctl_rivals_find(struct kmr_ctl_evidence *evidence,
     const struct kmr_info_status *status = evidence->cluster->status;
     const char **nodes =
         kmr_ctl_nodes_with_protocol(status, status->nodes, KMR_CTL_SINCE_0_4);
+    struct use **uses = list_new_uses(request.xml, request.old);
     struct rivals_answer **answers = NULL;
 
-    if (!list_new_uses(request.xml, request.old)) {
-        return;
+    if (!uses) {
+        return 0;
     }
-    /* Only root can ask the nodes. */
-    QUIETLY(KMR_CTL_CALL_EACH(rivals, nodes, &request, &answers));
+    TRY(kmr_ctl_error_prefix(KMR_CTL_CALL_EACH(rivals, nodes, &request,
+                                               &answers),
+                             "another guest may have %s: ", uses[0]->name));
     KMR_INFO_EACH(answer, answers) {
         KMR_INFO_EACH(rival, answer->reply.rivals) {
             KMR_CTL_APPEND(evidence->rivals,
@@ -209,4 +217,5 @@ void kmr_ctl_rivals_find(struct kmr_ctl_evidence *evidence,
         kmr_ctl_obstacles_collect(&evidence->doubts, answer->node,
                                   answer->error, answer->reply.doubts);
     }
+    return 0;
 }

@@ -6,13 +6,16 @@
  * The definitions alone do not show each conflict. An image can have several
  * names, such as /dev/vg/lv and /dev/mapper/vg-lv, and a guest need not be one
  * of Kemari. So the nodes compare what a definition adds with all their
- * domains.
+ * domains. They also find a new image that a reboot would take away.
  */
 
 #include "kemarictl/guard/evidence.h"
 
-/* Adds the `rivals` and the `doubts` of a DEFINE. The claims must be there. */
-void kmr_ctl_rivals_find(struct kmr_ctl_evidence *evidence,
-                         const struct kmr_ctl_effect *effect);
+/*
+ * Adds the `rivals` and the `doubts` of a DEFINE. The claims must be there.
+ * This fails if kemarid does not ask the nodes, as for a user other than root.
+ */
+kmr_err kmr_ctl_rivals_find(struct kmr_ctl_evidence *evidence,
+                            const struct kmr_ctl_effect *effect);
 
 #endif

@@ -3,7 +3,7 @@
  * The rule that no two VMs have the same name, UUID, writable image or MAC
  * address, as after the copy of an XML. libvirt and QEMU notice that only
  * within one node. The guests outside Kemari count, too. A new name must also
- * be usable.
+ * be usable, and a path must mean the same in any directory.
  */
 #include <errno.h>
 
@@ -111,6 +111,20 @@ static const char *find_twice(const struct kmr_ctl_domain *domain)
     return NULL;
 }
 
+static const char *find_relative(const struct kmr_ctl_domain *new,
+                                 const struct kmr_ctl_domain *old)
+{
+    KMR_CTL_EACH_DISK(disk, new) {
+        auto known = old ? kmr_ctl_domain_disk(old, disk->target) : NULL;
+
+        if (disk->path && !g_path_is_absolute(disk->path) &&
+            !(known && g_strcmp0(known->path, disk->path) == 0)) {
+            return kmr_ctl_text("%s is not an absolute path", disk->path);
+        }
+    }
+    return NULL;
+}
+
 /* After an older CIB has returned, no definition names that image. */
 static const char *find_lost_image(const struct kmr_ctl_evidence *evidence,
                                    const struct kmr_ctl_domain *new,
@@ -134,7 +148,11 @@ static const char *find_clash(const struct kmr_ctl_evidence *evidence,
                               const char *former, struct kmr_ctl_ruling *ruling)
 {
     auto old = KMR_INFO_FIND(evidence->claims, vm, former);
+    const char *relative = find_relative(new, old ? old->domain : NULL);
 
+    if (relative) {
+        return relative;
+    }
     KMR_INFO_EACH(claim, evidence->claims) {
         if (g_str_equal(claim->vm, new->vm) || g_str_equal(claim->vm, former)) {
             continue;
