@@ -1,9 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Tests what the commands that move a guest or give up a replica refuse."""
 
+import hashlib
 import re
 import shutil
+import struct
 import subprocess
+from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
@@ -145,3 +149,18 @@ def test_console_without_virsh_names_a_host(cluster, tmp_path):
     assert done.returncode == 1
     assert "run this command on node1" in done.stderr
     assert "--force" not in done.stderr
+
+
+def test_release_may_erase_the_image_of_the_tpm(cluster):
+    """The command ends after that step, because the mock defines no domain."""
+    cluster.reset("tpm")
+    image = Path(ElementTree.fromstring(kemarictl("dumpxml", "vm0"))
+                 .findall("devices/disk/source")[-1].attrib["file"])
+    blob = bytes([2, 1, 0, 10, *bytes(6), 0, 4, *bytes(4), 0, 1]) + b"keys"
+    slot = struct.pack(">QII", 1, 0, len(blob)) + blob
+    image.write_bytes((b"QEMUTPM1" + hashlib.sha256(slot).digest() + slot)
+                      .ljust(1 << 20, b"\0"))
+    text = kemarictl("release", "vm0", status=1)
+    assert "its image is erased" in text and not image.exists(), text
+    state, = Path("/var/lib/libvirt/swtpm").glob("*/tpm2/tpm2-00.permall")
+    assert state.read_bytes().endswith(b"keys")

@@ -356,14 +356,14 @@ static kmr_err check(struct kmr_ctl_operation *op)
         kmr_ctl_plan_summarize(
             &op->plan, "an interrupted command ends with %s in the cluster.",
             vm->name);
-        kmr_ctl_release_plan_rest(&op->plan, vm->name);
+        kmr_ctl_release_plan_rest(&op->plan, vm);
         return 0;
     }
     if ((vm->has_resource || vm->definition) &&
         (domain->managed ||
          (!domain->persistent && domain->state == KMR_CTL_RUN_OFF))) {
         kmr_ctl_plan_note(&op->plan, "%s is already in the cluster.", vm->name);
-        kmr_ctl_release_plan_rest(&op->plan, vm->name);
+        kmr_ctl_release_plan_rest(&op->plan, vm);
         return 0;
     }
     op->needs_node = true;

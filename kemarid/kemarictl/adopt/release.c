@@ -17,6 +17,7 @@
 #include "kemarictl/adopt/transfer_back.h"
 #include "kemarictl/adopt/transfer_live.h"
 #include "kemarictl/adopt/transfer_save.h"
+#include "kemarictl/adopt/transfer_tpm.h"
 #include "kemarictl/util/interrupt.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/scratch.h"
@@ -56,10 +57,12 @@ kmr_err kmr_ctl_release_open(struct kmr_ctl_operation *op,
     return kmr_ctl_local_domain_get(vm->name, ret_domain);
 }
 
-void kmr_ctl_release_plan_rest(struct kmr_ctl_plan *plan, const char *vm)
+void kmr_ctl_release_plan_rest(struct kmr_ctl_plan *plan,
+                               const struct kmr_ctl_vm *vm)
 {
-    KMR_CTL_PLAN(plan, KMR_CTL_CONFIGURE, .vm = vm, .live = true,
+    KMR_CTL_PLAN(plan, KMR_CTL_CONFIGURE, .vm = vm->name, .live = true,
                  .urgent = true);
+    kmr_ctl_transfer_tpm_plan(plan, vm, NULL);
 }
 
 kmr_err kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm)
@@ -285,6 +288,9 @@ static kmr_err plan(struct kmr_ctl_operation *op,
                               ? "The guest is shut down, and boots again."
                               : "The guest stays shut off.");
     }
+    kmr_ctl_transfer_tpm_plan(
+        &op->plan, vm,
+        "The TPM's state moves to libvirt, and its image is erased.");
     if (former) {
         plan_return(&op->plan, vm, former);
     } else {
@@ -320,7 +326,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         kmr_ctl_plan_summarize(
             &op->plan, "an interrupted command ends with %s in plain libvirt.",
             vm->name);
-        kmr_ctl_release_plan_rest(&op->plan, vm->name);
+        kmr_ctl_release_plan_rest(&op->plan, vm);
     } else {
         TRY(plan(op, &domain));
     }

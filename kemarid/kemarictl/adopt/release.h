@@ -21,7 +21,8 @@ kmr_err kmr_ctl_release_open(struct kmr_ctl_operation *op,
  * Declares the rest of an interrupted transfer. Its guest may be paused, and so
  * must neither wait for the guard nor be refused by it.
  */
-void kmr_ctl_release_plan_rest(struct kmr_ctl_plan *plan, const char *vm);
+void kmr_ctl_release_plan_rest(struct kmr_ctl_plan *plan,
+                               const struct kmr_ctl_vm *vm);
 
 /*
  * Refuses a VM that has a second site, which would not learn of the transfer.

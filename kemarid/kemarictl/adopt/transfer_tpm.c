@@ -27,6 +27,20 @@ kmr_err kmr_ctl_transfer_tpm_keep(const struct kmr_ctl_transfer *transfer)
     return uuid ? kmr_ctl_swtpm_make_spare(uuid) : 0;
 }
 
+/* The state moves in the guest's pause, which must not wait for the guard. */
+void kmr_ctl_transfer_tpm_plan(struct kmr_ctl_plan *plan,
+                               const struct kmr_ctl_vm *vm, const char *text)
+{
+    auto domain =
+        kmr_ctl_domain_try(vm->definition ? vm->definition->xml : NULL);
+
+    if (domain && domain->tpm_image) {
+        KMR_CTL_PLAN(plan, KMR_CTL_DELETE,
+                     .path = domain->tpm_image->identity[0], .outdated = true,
+                     .urgent = true, .text = text);
+    }
+}
+
 /* The image is erased before the guest runs, so it is never out of date. */
 static kmr_err move_state(const char *xml, const char *uuid)
 {

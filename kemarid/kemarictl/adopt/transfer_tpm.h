@@ -10,11 +10,16 @@
  * and a message to g_free().
  */
 
-#include "kemarictl/util/error.h"
+#include "kemarictl/guard/plan.h"
 #include "kemarictl/vm/transfer.h"
+#include "kemarictl/vm/vm.h"
 
 /* Copies swtpm's file, which libvirt deletes when an undefined domain stops. */
 kmr_err kmr_ctl_transfer_tpm_keep(const struct kmr_ctl_transfer *transfer);
+
+/* Declares what the next function does to the image. `text` is optional. */
+void kmr_ctl_transfer_tpm_plan(struct kmr_ctl_plan *plan,
+                               const struct kmr_ctl_vm *vm, const char *text);
 
 /* Moves the state from the image to swtpm's file. No QEMU may be running. */
 kmr_err kmr_ctl_transfer_tpm_give_back(const xmlNode *config,

@@ -13,7 +13,7 @@
 #include "hypervisor/domxml_tpm.h"
 #include "kemarictl/disk/disk_copy.h"
 #include "kemarictl/disk/swtpm.h"
-#include "kemarictl/util/error.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/format.h"
 
@@ -116,6 +116,8 @@ kmr_err kmr_ctl_tpm_image_erase(const struct kmr_ctl_disk *disk)
     const char *file = file_of(disk);
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
 
+    /* This also passes in an adoption's undo, whose own image it is. */
+    TRY(kmr_ctl_effect_prepare(KMR_CTL_DELETE, disk->identity[0]));
     if (!file) {
         TRY(kmr_ctl_chain_open_top(disk, &image));
         return kmr_ctl_disk_copy_zero(KMR_CTL_COPY_END(image),

@@ -170,6 +170,15 @@ class Cluster:
     def enter_shared(self) -> None:
         CIB.write_text(CIB.read_text().replace('"replicated"', '"shared"'))
 
+    def enter_tpm(self) -> None:
+        """The definition of vm0 has a TPM, with its state image."""
+        self.enter_stopped()
+        path = TOP / "work/vm0.xml"
+        path.write_text(path.read_text().replace(
+            "</devices>", "<tpm model='tpm-crb'><backend type='emulator' "
+            "version='2.0'/></tpm></devices>"))
+        kemarictl("define", path)
+
     def enter_degraded(self) -> None:
         for pair in self.kemarid.pairs.values():
             pair.update(state="degraded", standby=None)
