@@ -33,9 +33,8 @@ VARYING = [(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d)?(\.\d+)?Z?", "TIME"),
            (r"\d+ min ago +[\d.]+ MiB", "AGE SIZE"),
            (r"\b(process|pid) \d+", r"\1 PID")]
 PROGRESS = r"\d+% of "  # How often this appears depends on the load.
-# The doctor confirms that an unfinished operation has not just ended. A site
-# stops a superseded guest before it waits for the lock.
-LOADS_AGAIN = r"\$ kemarictl (doctor|site sync) "
+# The doctor confirms that an unfinished operation has not just ended.
+LOADS_AGAIN = r"\$ kemarictl doctor "
 
 
 @pytest.fixture

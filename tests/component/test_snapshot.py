@@ -119,6 +119,13 @@ def test_cib_is_loaded_once(cluster, watch_cibadmin):
         assert len(calls()) == 1, command
 
 
+def test_all_vms_share_one_load(cluster, watch_cibadmin):
+    cluster.reset()
+    watch_cibadmin()
+    assert kemarictl("provision", "--all", "--dry-run").count("Plan:") == 2
+    assert sum("--no-children" not in call for call in calls()) == 1
+
+
 @pytest.mark.parametrize("command", ["start", "stop"])
 def test_second_judgment_loads_no_unchanged_cib(cluster, watch_cibadmin,
                                                 command):

@@ -12,8 +12,7 @@ static kmr_err select_more(const struct kmr_ctl_args *args, GPtrArray *names)
 {
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
 
-    QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG |
-                                               KMR_CTL_CLUSTER_STATUS));
+    QUIETLY(kmr_ctl_cluster_update(&cluster, KMR_CTL_CLUSTER_ALL));
     TRY(kmr_ctl_cluster_require(&cluster, KMR_CTL_CLUSTER_STATUS));
     KMR_INFO_EACH(pair, cluster.status->pairs) {
         KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = pair->name };

@@ -209,6 +209,9 @@ static void load_status(struct kmr_ctl_cluster *cluster, uint32_t timeout_ms)
     put(cluster, STATUS, answer);
 }
 
+/* The process's last answers of Pacemaker. An update may find them current. */
+static struct kmr_ctl_cluster latest;
+
 /* crm_mon shows no version, so it gets that of the CIB beside it. */
 static void note_revision(struct kmr_ctl_cluster *cluster, unsigned parts)
 {
@@ -218,6 +221,9 @@ static void note_revision(struct kmr_ctl_cluster *cluster, unsigned parts)
     cluster->answers[CIB]->revision = g_strdup(revision);
     if (parts & KMR_CTL_CLUSTER_MON) {
         cluster->answers[MON]->revision = g_strdup(revision);
+    }
+    if (revision) {
+        kmr_ctl_cluster_share(&latest, cluster);
     }
 }
 
@@ -286,15 +292,30 @@ kmr_err kmr_ctl_cluster_update(struct kmr_ctl_cluster *cluster, unsigned parts)
     unsigned watched = parts & ~KMR_CTL_CLUSTER_STATUS;
     const xmlNode *live = NULL;
 
+    for (enum source i = CIB; i < STATUS; i++) {
+        if ((watched & parts_of[i]) && !cluster->answers[i] &&
+            latest.answers[i]) {
+            put(cluster, i, g_rc_box_acquire(latest.answers[i]));
+        }
+    }
     /* If this fails, so does the load, and each part then has the reason. */
     if (list_present(cluster, watched, NULL)) {
         QUIETLY(query_root(&live));
     }
     const char *revision = revision_of(live);
-    bool is_current =
-        revision && list_present(cluster, watched, revision) == watched;
+    unsigned stale =
+        revision ? parts & ~list_present(cluster, watched, revision) : parts;
 
-    return kmr_ctl_cluster_load(cluster, is_current ? parts & ~watched : parts);
+    if (stale & ANY_CIB) {
+        return kmr_ctl_cluster_load(cluster, parts);
+    }
+    int err = kmr_ctl_cluster_load(cluster, stale);
+
+    /* crm_mon's answer is at least as new as the version before it. */
+    if (stale & KMR_CTL_CLUSTER_MON) {
+        cluster->answers[MON]->revision = g_strdup(revision);
+    }
+    return err;
 }
 
 kmr_err kmr_ctl_cluster_await(struct kmr_ctl_cluster *cluster, const char *verb,

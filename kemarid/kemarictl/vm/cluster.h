@@ -57,7 +57,8 @@ kmr_err kmr_ctl_cluster_complete(struct kmr_ctl_cluster *cluster,
 
 /*
  * Does the same for those that may have changed. kemarid is always asked, but
- * Pacemaker at first only for the version of the CIB.
+ * Pacemaker at first only for the version of the CIB. So an absent part may
+ * come from an earlier load of this process.
  */
 kmr_err kmr_ctl_cluster_update(struct kmr_ctl_cluster *cluster, unsigned parts);
 
