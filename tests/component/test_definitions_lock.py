@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from kmrtest.component import TIMEOUT, kemarictl, program
+from kmrtest.component import TIMEOUT, cases, kemarictl, program
 from kmrtest.mock import cluster as mock
 from kmrtest.mock.cluster import IMAGES
 from kmrtest.mock.kemarid import TOP
@@ -21,17 +21,37 @@ def cluster(settings_file, kemarid_stub, spawn):
 
 
 def test_each_waiting_command_gets_its_turn(cluster, spawn):
-    """`cd` has the lock while the hosts get the image."""
-    on_task, waiting = cluster.kemarid.on_task, []
+    """`cd` has the lock while it changes the guest."""
+    on_suspend, waiting = cluster.kemarid.on_suspend, []
 
-    def start_others(message):
-        if json.loads(message)["request"].get("apply") and not waiting:
+    def start_others(*arguments):
+        if not waiting:
             for words in (["edit", "vm0", "--vcpus=2"],
                           ["define", TOP / "work/new.xml"]):
                 waiting.append(spawn(program("kemarictl"), *words))
                 waiting[-1].wait_output("waiting for kemarictl")
-        return on_task(message)
+        return on_suspend(*arguments)
 
-    cluster.kemarid.on_task = start_others
+    cluster.kemarid.on_suspend = start_others
     kemarictl("cd", "vm1", "sda", IMAGES / "cd.iso")
     assert [each.wait(TIMEOUT) for each in waiting] == [0, 0]
+
+
+@cases("image, words",
+       cd=("cd.iso", ["cd", "vm1", "sda", IMAGES / "cd.iso"]),
+       attach=("data.img", ["attach", "vm1", TOP / "work/disk.xml"]))
+def test_copy_delays_no_other_definition(cluster, image, words):
+    """The other command takes the very image, so the guest must not get it."""
+    on_task, outputs = cluster.kemarid.on_task, []
+    rival = TOP / "work/new.xml"
+    rival.write_text(rival.read_text().replace("new.img", image))
+
+    def define_rival(message):
+        if json.loads(message)["request"].get("apply") and not outputs:
+            outputs.append(kemarictl("define", rival))
+        return on_task(message)
+
+    cluster.kemarid.on_task = define_rival
+    text = kemarictl(*words, status=1)
+    assert "new is defined" in outputs[0]
+    assert "belongs to the VM new" in text and "Suspending" not in text

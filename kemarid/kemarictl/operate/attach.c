@@ -296,6 +296,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
     }
     kmr_ctl_plan_summarize(&op->plan, "%s gets the device %s.", change->vm,
                            change->name);
+    op->defines_late = true;
     TRY(derive_device(attachment));
     change->provision.disk = attachment->writable ? change->name : "";
     change->provision.only_online = kmr_xml_is(device, "interface");
@@ -373,7 +374,7 @@ static kmr_err plug(struct attachment *attachment)
 {
     struct kmr_ctl_device_change *change = &attachment->change;
 
-    TRY(kmr_ctl_device_change_provision(change, true));
+    TRY(kmr_ctl_device_change_copy(change));
     TRY(kmr_ctl_device_change_suspend(change));
     TRY(reserve(attachment, true));
     if (attachment->writable) {

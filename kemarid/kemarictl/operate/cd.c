@@ -69,6 +69,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
     if (!path) {
         return 0;
     }
+    op->defines_late = true;
     TRY(kmr_ctl_device_change_provision(change, false));
     return kmr_ctl_checksum_compare_disk(change->provision.hosts,
                                          op->vm.definition, defined->element);
@@ -80,7 +81,7 @@ static kmr_err change_medium(struct kmr_ctl_device_change *change)
     auto drive = find_drive(change->live, args->operands[1]);
 
     if (args->operands[2]) {
-        TRY(kmr_ctl_device_change_provision(change, true));
+        TRY(kmr_ctl_device_change_copy(change));
     }
     if (!change->done) {
         TRY(kmr_ctl_device_change_suspend(change));

@@ -133,6 +133,12 @@ kmr_err kmr_ctl_device_change_provision(
     return kmr_ctl_provision(&provision);
 }
 
+kmr_err kmr_ctl_device_change_copy(const struct kmr_ctl_device_change *change)
+{
+    TRY(kmr_ctl_device_change_provision(change, true));
+    return kmr_ctl_effect_prepare(KMR_CTL_DEFINE, change->vm);
+}
+
 kmr_err kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change)
 {
     struct kmr_ctl_vm *vm = &change->op->vm;

@@ -74,6 +74,12 @@ kmr_err kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change);
 kmr_err kmr_ctl_device_change_provision(
     const struct kmr_ctl_device_change *change, bool apply);
 
+/*
+ * Gives the hosts their images, for a command that `defines_late`. Only then
+ * does the definition get its last check, and keep the others waiting.
+ */
+kmr_err kmr_ctl_device_change_copy(const struct kmr_ctl_device_change *change);
+
 /* Suspends the protection, and checks that the guest has not moved. */
 kmr_err kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change);
 
