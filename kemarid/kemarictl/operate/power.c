@@ -16,12 +16,30 @@
 #include "kemarictl/vm/pair_status.h"
 
 #define FORCE_TIMEOUT_MS 600000u
-#define USUAL_STOP_MS 5000u /* A longer wait is explained. */
+#define USUAL_STOP_MS 5000u       /* A longer wait is explained. */
+#define FENCING_TIMEOUT_MS 60000u /* Pacemaker's default stonith-timeout */
+
+/* The guard would refuse the boot, but the fencing may be under way. */
+static kmr_err await_fencing(struct kmr_ctl_vm *vm)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = FENCING_TIMEOUT_MS };
+
+    while (!vm->primary[0] && g_str_equal(vm->pair->waits_for, "fencing") &&
+           kmr_ctl_wait_next(&wait)) {
+        kmr_ctl_wait_progress(&wait, "%s: %s", vm->name,
+                              kmr_ctl_pair_status_reason(vm->pair));
+        TRY(kmr_ctl_vm_update(vm));
+    }
+    return 0;
+}
 
 static kmr_err check_start(struct kmr_ctl_operation *op)
 {
     struct kmr_ctl_vm *vm = &op->vm;
 
+    if (!op->dry_run) {
+        TRY(await_fencing(vm));
+    }
     if (vm->has_site && !vm->has_resource) {
         return kmr_ctl_fail(
             -ENOENT,
