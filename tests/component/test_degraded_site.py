@@ -76,6 +76,55 @@ def test_no_guest_is_stopped_beside_an_unfenced_node(cluster):
     assert confirm not in kemarictl("restore", "vm0", BACKUPS, "--dry-run")
 
 
+def test_start_waits_for_a_fencing(cluster):
+    cluster.reset("stopped")
+    cluster.kemarid.pairs["vm0"] = {
+        "waits_for": "fencing", "reason": "node3 is not fenced"}
+    assert "not fenced" in refusal("start", "vm0", "--dry-run")
+    with subprocess.Popen([program("kemarictl"), "start", "vm0"], text=True,
+                          stdout=subprocess.PIPE) as start:
+        assert any("not fenced" in line for line in start.stdout)
+        cluster.kemarid.pairs["vm0"] = {}
+        assert "vm0 runs on node1" in start.stdout.read()
+
+
+def test_no_change_is_advised_beside_an_unfinished_operation(cluster):
+    cluster.reset("redefined")
+    assert condition("disk-redefined")["command"] == "kemarictl edit vm0"
+    cluster.reset("redefined", "unfinished")
+    cluster.kemarid.pairs["vm0"]["read_only_faults"] = [
+        {"node": "node3", "text": "cd.iso differs"}]
+    assert "is unfinished" in refusal("provision", "vm0")
+    assert "is unfinished" in refusal("edit", "vm0", "--vcpus=2")
+    text = kemarictl("status", "--full", "--output-as=json", status=None)
+    assert "cd.iso differs" in text
+    assert "kemarictl provision" not in text and "kemarictl edit" not in text
+
+
+def test_operation_is_finished_only_where_that_works(cluster):
+    def advice():
+        found = condition("operation-unfinished")
+        return found["command"] or found["action"]
+
+    cluster.reset("unfinished")
+    assert advice() == "kemarictl grow vm0 vda 2M"
+    CIB.write_text(CIB.read_text().replace("%0Anode1%0A", "%0Anode3%0A"))
+    cluster.enter_node3_off()
+    assert advice().startswith("node3 is offline") and "cancel" in advice()
+    cluster.reset("unfinished", "no-quorum")
+    assert "no quorum" in refusal("grow", "vm0", "vda", "2M", "--dry-run")
+    assert advice().startswith("this node has no quorum")
+
+
+def test_protect_is_not_advised_for_a_disabled_resource(cluster):
+    cluster.reset("degraded", "deleted-image")
+    assert condition("image-deleted")["command"] == "kemarictl protect vm0"
+    cluster.kemarid.pairs["vm0"]["primary"] = {"node": "node1"}
+    set_meta("vm0-clone", "target-role", "Stopped")
+    assert "is disabled" in refusal("protect", "vm0")
+    assert "kemarictl protect" not in condition("image-deleted")["text"]
+
+
 def test_start_waits_for_the_guest_itself(cluster):
     """Pacemaker still has the promoted instance of a guest that was killed."""
     cluster.reset("protected")

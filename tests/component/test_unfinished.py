@@ -165,7 +165,7 @@ def test_only_commands_that_end_it_are_admitted(state, cib, command_lines,
 def test_it_is_shown_with_its_advice(state, cib):
     advice = f"kemarictl {state.finish}"
     Path("/run/stub-status.json").write_text(json.dumps(dict(
-        node="node1", quorate=True, members=[],
+        node="node1", nodes=["node1"], quorate=True, members=[],
         pairs=[dict(name="vm0", state="stopped")])))
     assert advice in kemarictl("status", status=2)
     assert advice in kemarictl("status", "vm0", status=2)
@@ -175,7 +175,9 @@ def test_it_is_shown_with_its_advice(state, cib):
                      kemarictl("metrics"))
     overview = json.loads(kemarictl("overview", "--output-as=json"))
     assert overview["verdict"] == "critical"
-    assert overview["diagnosis"][0]["command"].startswith(advice)
+    # `attach` would be refused until the guest runs.
+    assert overview["diagnosis"][0]["command"].startswith(advice) != (
+        "attach" in advice)
     undo = overview["operations"][0]["undo"]
     assert not undo or re.match("kemarictl (.*) vm0", undo)[1] in state.admits
 

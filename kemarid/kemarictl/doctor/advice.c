@@ -3,16 +3,27 @@
 #include "kemarictl/doctor/advice.h"
 
 #include "kemarictl/guard/judge.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/schedule.h"
+#include "kemarictl/vm/unfinished.h"
 
 /* Each forecast runs Pacemaker's scheduler, which must not delay the status. */
 #define FORECASTS_MAX 9
+#define NO_GUEST "first the guest must run"
+#define NO_QUORUM "this node has no quorum, so first start more nodes"
 
 /* Returns why the command would not help, or NULL. It may add to `plan`. */
 typedef const char *objection(const struct kmr_ctl_facts *facts,
                               struct kmr_ctl_proposal *proposal,
                               struct kmr_ctl_plan *plan);
+
+static const char *await_operation(const struct kmr_ctl_vm_facts *vm)
+{
+    return kmr_ctl_text("first the %s of %s must end",
+                        kmr_ctl_json_str(vm->operation, "operation"), vm->name);
+}
 
 /* ---- The data ---- */
 
@@ -182,18 +193,132 @@ static const char *doubt_upgrade(const struct kmr_ctl_facts *,
     return NULL;
 }
 
+/* ---- The protection ---- */
+
+/* These commands refuse a resource that Pacemaker does not manage. */
+static const char *doubt_managed(const struct kmr_ctl_facts *facts,
+                                 const struct kmr_ctl_vm_facts *vm)
+{
+    if (!kmr_xml_findf(facts->mon,
+                       "resources//resource[@id='%s'][@managed='false']",
+                       vm->id)) {
+        return NULL;
+    }
+    auto why =
+        kmr_ctl_pacemaker_explain_unmanaged(facts->cluster, vm->primitive);
+
+    return kmr_ctl_text("Pacemaker does not manage it: %s; first run: %s",
+                        why.cause, why.command);
+}
+
+/* `protect` takes the lock only to end a suspension, or to make a clone. */
+static const char *doubt_protect(const struct kmr_ctl_facts *facts,
+                                 struct kmr_ctl_proposal *proposal,
+                                 struct kmr_ctl_plan *)
+{
+    const struct kmr_ctl_vm_facts *vm = proposal->vm;
+
+    if (!vm->wanted) {
+        return "it gets no standby while its resource is disabled or deleted";
+    }
+    if (vm->target == KMR_CTL_TARGET_NONPROMOTABLE) {
+        return vm->operation ? await_operation(vm) : doubt_managed(facts, vm);
+    }
+    if (vm->pair->suspended_s != 0 &&
+        kmr_ctl_json_bool(vm->operation, "running")) {
+        return await_operation(vm);
+    }
+    return NULL;
+}
+
+/* Only a node with the newest data is sure to have the present sizes. */
+static const char *doubt_provision(const struct kmr_ctl_facts *,
+                                   struct kmr_ctl_proposal *proposal,
+                                   struct kmr_ctl_plan *)
+{
+    const struct kmr_info_pair *pair = proposal->vm->pair;
+
+    if (pair->replicated_disks.current && !*pair->primary.node &&
+        !find_intact(&pair->replicated_disks)) {
+        return "first bring back a node with an intact, current replica";
+    }
+    return NULL;
+}
+
+/* ---- The operations ---- */
+
+/* The operation's text follows, because it may have a way without the node. */
+static const char *doubt_finish(const struct kmr_ctl_facts *facts,
+                                struct kmr_ctl_proposal *proposal,
+                                struct kmr_ctl_plan *)
+{
+    const struct kmr_info_status *status = facts->status;
+    auto unfinished = kmr_ctl_unfinished_of(facts->config, proposal->vm->name);
+    bool needs_all = unfinished.kind &
+                     (KMR_CTL_UNFINISHED_REMOVE | KMR_CTL_UNFINISHED_RENAME);
+
+    if (!status->present || !*unfinished.finish) {
+        return NULL;
+    }
+    if (!status->quorate) {
+        return NO_QUORUM;
+    }
+    KMR_INFO_EACH(node, facts->nodes) {
+        if ((needs_all || g_str_equal(node->name, proposal->at)) &&
+            !kmr_info_contains(status->nodes, node->name)) {
+            return kmr_ctl_text("%s is offline, so first start it; %s",
+                                node->name, proposal->operand);
+        }
+    }
+    auto command = kmr_ctl_command_find(unfinished.command);
+
+    if (command && (command->needs & KMR_CTL_NEEDS_GUEST) &&
+        !*proposal->vm->pair->primary.node) {
+        return kmr_ctl_text(NO_GUEST "; %s", proposal->operand);
+    }
+    return NULL;
+}
+
+/* Does what the runner does with a command's declaration (run/operation.h). */
+static const char *doubt_runner(const struct kmr_ctl_facts *facts,
+                                const struct kmr_ctl_vm_facts *vm,
+                                const struct kmr_ctl_command *command)
+{
+    if (!command || !facts->status->present) {
+        return NULL;
+    }
+    if (command->lock == KMR_CTL_LOCK_VM && !facts->status->quorate) {
+        return NO_QUORUM;
+    }
+    if (command->lock == KMR_CTL_LOCK_VM && vm->operation) {
+        auto unfinished = kmr_ctl_unfinished_of(facts->config, vm->name);
+
+        if (unfinished.running ||
+            (unfinished.kind & ~(command->finishes | command->tolerates))) {
+            return await_operation(vm);
+        }
+    }
+    if ((command->needs & KMR_CTL_NEEDS_GUEST) && !*vm->pair->primary.node) {
+        return NO_GUEST;
+    }
+    return NULL;
+}
+
 /* ---- The commands ---- */
 
 static const struct {
     const char *command;
+    const char *name; /* of the declaration that the runner applies, or NULL */
     enum kmr_ctl_effect_kind effect; /* on the VM, or 0 */
     objection *doubt;                /* or NULL */
     bool overrules; /* It is safe only if the absent nodes are off. */
 } commands[] = {
     [KMR_CTL_ADVICE_START] = { .command = "kemarictl start {vm}",
+                               .name = "start",
                                .effect = KMR_CTL_BOOT,
                                .doubt = doubt_start },
     [KMR_CTL_ADVICE_REBOOT] = { .command = "kemarictl reboot {vm}",
+                                .name = "reboot",
                                 .effect = KMR_CTL_RESTART },
     [KMR_CTL_ADVICE_RESET] = { .command = "kemarictl reset {vm}",
                                .effect = KMR_CTL_RESET },
@@ -203,10 +328,21 @@ static const struct {
                                    .doubt = doubt_rebalance },
     [KMR_CTL_ADVICE_UPGRADE] = { .command = "kemarictl upgrade {vm}",
                                  .doubt = doubt_upgrade },
+    [KMR_CTL_ADVICE_PROTECT] = { .command = "kemarictl protect {vm}",
+                                 .doubt = doubt_protect },
+    [KMR_CTL_ADVICE_RESYNC] = { .command = "kemarictl resync {vm}",
+                                .name = "resync" },
+    [KMR_CTL_ADVICE_PROVISION] = { .command = "kemarictl provision {vm}",
+                                   .name = "provision",
+                                   .doubt = doubt_provision },
+    [KMR_CTL_ADVICE_EDIT] = { .command = "kemarictl edit {vm}",
+                              .name = "edit" },
+    [KMR_CTL_ADVICE_FINISH] = { .command = "{command}", .doubt = doubt_finish },
     [KMR_CTL_ADVICE_DELETE_CONSTRAINT] = { .command =
                                                "pcs constraint delete {name}",
                                            .doubt = doubt_deletion },
     [KMR_CTL_ADVICE_DISCARD] = { .command = "kemarictl discard {vm}",
+                                 .name = "discard",
                                  .doubt = doubt_discard },
     [KMR_CTL_ADVICE_FORCE_BOOT] = { .command = "kemarictl force-boot {vm}",
                                     .doubt = doubt_force_boot,
@@ -318,22 +454,6 @@ static const char *ask_guard(struct kmr_ctl_facts *facts,
     return NULL;
 }
 
-/* These commands refuse a resource that Pacemaker does not manage. */
-static const char *doubt_managed(const struct kmr_ctl_facts *facts,
-                                 const struct kmr_ctl_vm_facts *vm)
-{
-    if (!kmr_xml_findf(facts->mon,
-                       "resources//resource[@id='%s'][@managed='false']",
-                       vm->id)) {
-        return NULL;
-    }
-    auto why =
-        kmr_ctl_pacemaker_explain_unmanaged(facts->cluster, vm->primitive);
-
-    return kmr_ctl_text("Pacemaker does not manage it: %s; first run: %s",
-                        why.cause, why.command);
-}
-
 /* This is a text, so that no program takes it for the command to run. */
 static const char *qualify(const struct kmr_ctl_proposal *proposal)
 {
@@ -351,9 +471,19 @@ const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
 {
     KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
     auto command = &commands[proposal->advice];
+
+    /* Nothing is known against a command for a VM that is only defined. */
+    if (!proposal->vm && (proposal->advice == KMR_CTL_ADVICE_PROVISION ||
+                          proposal->advice == KMR_CTL_ADVICE_PROTECT)) {
+        return NULL;
+    }
     const char *doubt =
         command->doubt ? command->doubt(facts, proposal, &plan) : NULL;
 
+    if (!doubt) {
+        doubt = doubt_runner(facts, proposal->vm,
+                             kmr_ctl_command_find(command->name));
+    }
     if (!doubt &&
         (command->effect & (KMR_CTL_BOOT | KMR_CTL_RESTART | KMR_CTL_KILL))) {
         doubt = doubt_managed(facts, proposal->vm);

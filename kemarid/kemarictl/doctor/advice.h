@@ -4,9 +4,9 @@
 
 /*
  * The commands that a condition can advise, and that affect a guest or its
- * data. Each one is printed only if the guard would accept it, and if it would
- * help. None gives data up while an intact copy is known, and none overrules
- * nodes that this one merely cannot reach.
+ * data. Each one is printed only if the runner and the guard would accept it,
+ * and if it would help. None gives data up while an intact copy is known, and
+ * none overrules nodes that this one merely cannot reach.
  */
 
 #include "kemarictl/doctor/facts.h"
@@ -19,6 +19,11 @@ enum kmr_ctl_advice {
     KMR_CTL_ADVICE_FORCE_OFF,
     KMR_CTL_ADVICE_REBALANCE,
     KMR_CTL_ADVICE_UPGRADE,
+    KMR_CTL_ADVICE_PROTECT,
+    KMR_CTL_ADVICE_RESYNC,
+    KMR_CTL_ADVICE_PROVISION,
+    KMR_CTL_ADVICE_EDIT,
+    KMR_CTL_ADVICE_FINISH, /* the case's own command, for an operation */
     KMR_CTL_ADVICE_DELETE_CONSTRAINT,
     KMR_CTL_ADVICE_DISCARD,
     KMR_CTL_ADVICE_FORCE_BOOT,
@@ -28,9 +33,9 @@ enum kmr_ctl_advice {
 
 struct kmr_ctl_proposal {
     enum kmr_ctl_advice advice;
-    const struct kmr_ctl_vm_facts *vm; /* Only CONFIRM_FENCING needs none. */
+    const struct kmr_ctl_vm_facts *vm; /* NULL unless the facts have one */
     const char *at;                    /* where it is to be run, or "" */
-    const char *operand; /* the constraint, or the node to confirm */
+    const char *operand; /* the constraint, the node, or FINISH's text */
     bool is_idle; /* Nothing is wrong, so the scheduler's time is not spent. */
 };
 

@@ -107,7 +107,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_data[] = {
         .cause = "the data of disk {name} is in {value}, which the "
                  "definition does not name",
         .action = "to put that image back, run: {command}",
-        .command = "kemarictl edit {vm}",
+        .advice = KMR_CTL_ADVICE_EDIT,
     },
     /*
      * A replica's path now leads to another file or device. The status warns of

@@ -193,7 +193,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
             "{value} was deleted on {name}, and no other replica is current",
         .action = "do not stop the guest; to save the data on a standby, run: "
                   "{command}",
-        .command = "kemarictl protect {vm}",
+        .advice = KMR_CTL_ADVICE_PROTECT,
     },
     /* This node reaches neither the quorum nor a majority of its voters. */
     {

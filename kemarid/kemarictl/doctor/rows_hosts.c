@@ -168,7 +168,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .check_survey = kmr_ctl_rows_hosts_check_lacks,
         .arg.text = "image",
         .cause = "{vm} cannot run here without {name}",
-        .command = "kemarictl provision {vm}",
+        .advice = KMR_CTL_ADVICE_PROVISION,
     },
     /*
      * It has the VM's other files and devices, and what `kemari-reserve` needs.

@@ -282,7 +282,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_next_host[] = {
         .check_vm = check_replicas,
         .cause = "{value}",
         .action = "{wanted}; then run there: {command}",
-        .command = "kemarictl provision {vm}",
+        .advice = KMR_CTL_ADVICE_PROVISION,
         .at = "{node}",
     },
     /* Its [read-only images](vms.md#read-only-images) equal the guest's. */
@@ -296,7 +296,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_next_host[] = {
         .action = "if the image was updated under the running guest, reboot "
                   "that; otherwise move each wrong copy aside, and run: "
                   "{command}",
-        .command = "kemarictl provision {vm}",
+        .advice = KMR_CTL_ADVICE_PROVISION,
     },
     /* It has the memory for a standby. */
     {

@@ -23,7 +23,7 @@ static void check_operation(struct kmr_ctl_facts *facts,
     if (kmr_ctl_json_bool(vm->operation, "running")) {
         KMR_CTL_UNMET(facts, .row = "operation-running", .value = text);
     } else if (*text) {
-        KMR_CTL_UNMET(facts, .value = parts[0], .wanted = parts[1],
+        KMR_CTL_UNMET(facts, .value = parts[0], .name = parts[1],
                       .command = kmr_ctl_json_str(vm->operation, "finish"),
                       .at = kmr_ctl_json_str(vm->operation, "node"));
     }
@@ -79,7 +79,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_operations[] = {
         .check_vm = check_operation,
         .impact = "The guest runs, but other changes are refused.",
         .cause = "{value}",
-        .action = "{wanted}",
+        .action = "{name}",
+        .advice = KMR_CTL_ADVICE_FINISH,
     },
     /* One is running. */
     {

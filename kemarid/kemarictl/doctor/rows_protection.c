@@ -119,7 +119,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_protection[] = {
         .impact = NO_PROTECTION,
         .cause = "protection is suspended for {value} min",
         .action = "to resume it now, run: {command}",
-        .command = "kemarictl protect {vm}",
+        .advice = KMR_CTL_ADVICE_PROTECT,
     },
     /* It [gets no standby](recovery.md#a-vm-gets-no-standby). */
     {
@@ -132,7 +132,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_protection[] = {
         .impact = NO_PROTECTION,
         .cause = "{value}",
         .action = "kemarid retries; to follow that, run: {command}",
-        .command = "kemarictl protect {vm}",
+        .advice = KMR_CTL_ADVICE_PROTECT,
     },
     /* The standby is not in sync yet. */
     {
@@ -146,7 +146,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_protection[] = {
         .impact = NO_PROTECTION,
         .cause = "{value}",
         .action = "to wait for the standby, run: {command}",
-        .command = "kemarictl protect {vm}",
+        .advice = KMR_CTL_ADVICE_PROTECT,
     },
     /* The standby cannot use its storage. */
     {
@@ -229,7 +229,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_protection[] = {
         .cause =
             "its definition was changed without kemarictl, as by an older CIB",
         .action = "to review it, run: {command}",
-        .command = "kemarictl edit {vm}",
+        .advice = KMR_CTL_ADVICE_EDIT,
     },
     /* Only in `overview`: a node's failure would cause an outage. */
     {

@@ -59,7 +59,10 @@ static void check_definition(struct kmr_ctl_facts *facts,
     if (!*storage_of(primitive)) {
         KMR_CTL_UNMET(facts, .name = id);
     } else if (is_replicated(primitive) && !is_promotable(primitive)) {
-        KMR_CTL_UNMET(facts, .row = "resource-not-promotable", .name = id);
+        auto pair = KMR_INFO_FIND(facts->status->pairs, resource, id);
+
+        KMR_CTL_UNMET(facts, .row = "resource-not-promotable", .name = id,
+                      .vm = pair ? pair->name : id);
     }
 }
 
@@ -220,7 +223,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
         .topic = "resources",
         .severity = KMR_CTL_SEVERITY_ERROR,
         .cause = "{name} has replicated disks, but is not promotable",
-        .command = "kemarictl protect {name}",
+        .advice = KMR_CTL_ADVICE_PROTECT,
     },
     /* It has no monitor for the guest. */
     {

@@ -155,7 +155,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_waits[] = {
         .arg.number = KMR_WAIT_LAST_STANDBY,
         .cause = "{value}",
         .action = "to resync to another node now, run on {at}: {command}",
-        .command = "kemarictl resync {vm}",
+        .advice = KMR_CTL_ADVICE_RESYNC,
     },
     {},
 };

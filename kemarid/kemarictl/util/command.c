@@ -39,6 +39,18 @@ void kmr_ctl_command_register(const struct kmr_ctl_command *command)
                              compare);
 }
 
+const struct kmr_ctl_command *kmr_ctl_command_find(const char *name)
+{
+    for (const GList *link = commands; link; link = link->next) {
+        const struct kmr_ctl_command *command = link->data;
+
+        if (g_strcmp0(command->name, name) == 0) {
+            return command;
+        }
+    }
+    return NULL;
+}
+
 /* Returns one of the declared or implied options, or NULL after the last. */
 static const struct kmr_ctl_option *option_at(
     const struct kmr_ctl_command *command, unsigned index)

@@ -134,6 +134,9 @@ struct kmr_ctl_command {
 
 void kmr_ctl_command_register(const struct kmr_ctl_command *command);
 
+/* Returns the command with this name, or NULL. */
+const struct kmr_ctl_command *kmr_ctl_command_find(const char *name);
+
 /*
  * Parses the command line, and passes it to `run`. Handles --help, --version
  * and usage errors. Returns the exit status.
