@@ -159,15 +159,16 @@ def test_failover_into_the_new_emulator(release, new_stage, vm):
         since_us = now_us()
         faults.signal_qemu(node)
         pair.wait_protected_again(since_us)
+    # The old host has kept the guest's memory, so it gets the standby.
     primary, standby = pair.sides()
-    assert old not in (primary, standby)
+    assert standby == old
     vm.assert_recovers(on=primary)
 
     since_us = now_us()
-    pacemaker.ban("vm0-clone", standby)
+    pacemaker.ban("vm0-clone", old)
     pair.wait_protected_again(since_us)
     vm.assert_recovers(on=primary)
-    assert tuple(pair.sides()) == (primary, old)
+    assert old not in pair.sides()
     pacemaker.clear("vm0-clone")
 
 
