@@ -4,9 +4,11 @@ bin_PROGRAMS += kemarictl
 kemarictl_SOURCES = \
 	%D%/util/cleanup.c %D%/util/cleanup.h \
 	%D%/util/command.c %D%/util/command.h \
+	%D%/util/command_parse.c %D%/util/command_table.h \
 	%D%/util/effect.c %D%/util/effect.h \
 	%D%/util/fd.h %D%/util/format.h \
 	%D%/util/free_space.c %D%/util/free_space.h \
+	%D%/util/help.c %D%/util/help.h \
 	%D%/util/interrupt.c %D%/util/interrupt.h \
 	%D%/util/json.h \
 	%D%/util/new_name.c %D%/util/new_name.h \

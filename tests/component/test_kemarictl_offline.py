@@ -45,6 +45,7 @@ def orphan(spawn):
     no_duration=("unprotect vm0", "needs a duration"),
     no_unit=("unprotect vm0 --for 30", "needs a duration"),
     long_duration=("unprotect vm0 --for=25h", "needs a duration"),
+    dash_as_command=("-", "unknown command -"),
     one_of_two_words=("site", "see kemarictl site --help"),
     vm_and_all=("site sync vm0 --all", "either a VM or --all"),
     two_nodes=("fence node1 node2", "too many arguments"),

@@ -168,10 +168,10 @@ int kmr_ctl_command_timeout_ms(const struct kmr_ctl_args *args,
 const char *kmr_ctl_command_option_help(const struct kmr_ctl_command *command,
                                         const char *option);
 
-/* Asks "VERB VM now?". Without a terminal, the answer is no. */
-bool kmr_ctl_command_confirm(const char *verb, const char *vm);
-
-/* Does the same, and calls `idle` every second until the answer comes. */
+/*
+ * Asks "VERB NAME now?". Without a terminal, the answer is no. The optional
+ * `idle` is called every second until the answer comes.
+ */
 bool kmr_ctl_command_confirm_busy(const char *verb, const char *name,
                                   void (*idle)(void *data), void *data);
 
