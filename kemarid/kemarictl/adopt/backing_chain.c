@@ -31,6 +31,7 @@ static bool is_printable(const char *text)
     return true;
 }
 
+/* Returns why the base that `header` names is unacceptable, or NULL. */
 static const char *find_objection(const struct kmr_qcow2 *header)
 {
     const char *name = header->backing, *format = header->backing_format;
@@ -38,6 +39,7 @@ static const char *find_objection(const struct kmr_qcow2 *header)
     if (!name[0] || !is_printable(name)) {
         return "its name is not printable";
     }
+    /* QEMU takes a colon before the first slash for a protocol, as in nbd:. */
     if (name[strcspn(name, ":/")] == ':') {
         return "it is not a local file";
     }
@@ -75,7 +77,7 @@ static const char *add_base(xmlNode *layer, const char *overlay,
     kmr_xml_set(base, "type", is_device ? "block" : "file");
     kmr_xml_set(kmr_xml_ensure_child(base, "format"), "type",
                 header->backing_format);
-    /* Only a link to a device is the same on all hosts. */
+    /* A device keeps its link, because only that is the same on all hosts. */
     kmr_xml_set(kmr_xml_ensure_child(base, "source"),
                 is_device ? "dev" : "file", is_device ? path : real);
     g_string_append_printf(report, "%-8s %s is based on %s (%s)\n", "chain",
@@ -83,7 +85,10 @@ static const char *add_base(xmlNode *layer, const char *overlay,
     return NULL;
 }
 
-/* Returns true, and the header, if only that names a base of `layer`. */
+/*
+ * Returns true if the qcow2 header of `layer` names a base, and its XML does
+ * not. It then gets that header.
+ */
 static bool has_undeclared_base(const struct kmr_ctl_disk *layer,
                                 const char *path, struct kmr_qcow2 *ret_header)
 {
@@ -95,7 +100,10 @@ static bool has_undeclared_base(const struct kmr_ctl_disk *layer,
            ret_header->has_backing;
 }
 
-/* What stays incomplete is refused later, by the check of the domain. */
+/*
+ * Walks down the chain of `disk`, and adds each undeclared base. It stops at an
+ * objection, and the later check of the domain refuses the incomplete chain.
+ */
 static void complete_disk(const struct kmr_ctl_disk *disk, GString *report)
 {
     g_autoptr(GHashTable) seen = g_hash_table_new(g_str_hash, g_str_equal);
@@ -124,6 +132,9 @@ static void complete_disk(const struct kmr_ctl_disk *disk, GString *report)
                                    "ERROR", path, name, objection);
             return;
         }
+        /*
+         * Only the XML has the new base so far, so the layer is parsed again.
+         */
         layer = kmr_ctl_disk_read(layer->element)->backing;
     }
 }

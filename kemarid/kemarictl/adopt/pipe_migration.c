@@ -8,13 +8,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <signal.h>
 #include <unistd.h>
 
 #include <glib.h>
 
 #include "hypervisor/qmp.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/interrupt.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
@@ -25,6 +25,10 @@
 /* Auto-converge has nearly stopped the vCPUs after about 20 passes. */
 #define PASSES_MAX 50
 
+/*
+ * Hands `pipe_fd` to QEMU, and starts a migration into it at unlimited speed.
+ * With a downtime limit of 0, QEMU pauses the guest after its first pass.
+ */
 static kmr_err start_migration(const char *vm, bool one_pass, int pipe_fd)
 {
     const char *const commands[] = {
@@ -54,19 +58,12 @@ static kmr_err start_migration(const char *vm, bool one_pass, int pipe_fd)
     return 0;
 }
 
+/* The pipe's reading end, behind a FILE that can give the migration up. */
 struct source {
     int fd;
-    uint64_t bytes, bytes_max;
-    const char *failure; /* why reading was given up, or NULL */
+    uint64_t bytes, bytes_max; /* read so far, and the limit of that */
+    const char *failure;       /* why reading was given up, or NULL */
 };
-
-static bool is_interrupted(void)
-{
-    sigset_t pending;
-
-    sigpending(&pending);
-    return sigismember(&pending, SIGINT) || sigismember(&pending, SIGTERM);
-}
 
 static ssize_t read_source(void *cookie, char *data, size_t size)
 {
@@ -74,7 +71,7 @@ static ssize_t read_source(void *cookie, char *data, size_t size)
     struct pollfd readable = { source->fd, POLLIN, 0 };
     ssize_t bytes;
 
-    if (is_interrupted()) {
+    if (kmr_ctl_interrupt_is_pending()) {
         source->failure = "it was interrupted";
     } else if (source->bytes > source->bytes_max) {
         source->failure = "the guest's memory changes too fast";
@@ -96,6 +93,10 @@ static kmr_err check_completed(const char *vm, bool one_pass)
     json_auto_t *info = NULL;
 
     TRY(kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-migrate"), &info));
+    /*
+     * Under TCG, a stock QEMU loses writes once it has read the dirty log of a
+     * running guest. One pass reads it only at the start and in the pause.
+     */
     if (one_pass && kmr_ctl_json_int(json_object_get(info, "ram"),
                                      "dirty-sync-count") > 2) {
         return kmr_ctl_fail(-ENOTSUP, "this QEMU can lose pages without KVM");
@@ -108,7 +109,6 @@ static kmr_err check_completed(const char *vm, bool one_pass)
     return 0;
 }
 
-/* Closing the pipe cancels the migration. */
 kmr_err kmr_ctl_pipe_migration_run(const char *vm, bool one_pass,
                                    struct kmr_ctl_ram_stream stream,
                                    const struct kmr_ctl_ram_holder *holder)
@@ -135,6 +135,7 @@ kmr_err kmr_ctl_pipe_migration_run(const char *vm, bool one_pass,
         return err;
     }
     err = kmr_ctl_ram_stream_split(&stream, holder);
+    /* Closing the pipe cancels a migration that is still running. */
     close(source.fd);
     if (feof(in)) {
         TRY(check_completed(vm, one_pass));

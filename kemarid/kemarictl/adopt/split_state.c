@@ -50,12 +50,14 @@ static const json_t *find_split(const struct kmr_ctl_transfer *transfer)
     g_autofree char *path = kmr_saved_state_path(transfer->vm);
     struct stat status;
 
-    return stat(path, &status) == 0 &&
-                   (json_int_t)status.st_ino == kmr_ctl_json_int(split, "inode")
-               ? split
-               : NULL;
+    if (stat(path, &status) != 0 ||
+        (json_int_t)status.st_ino != kmr_ctl_json_int(split, "inode")) {
+        return NULL;
+    }
+    return split;
 }
 
+/* Returns a descriptor of the RAM, or -errno. */
 static int fetch_ram(const json_t *split)
 {
     struct kmr_ctl_ram_holder holder = kmr_ctl_split_state_holder(split);
@@ -66,14 +68,24 @@ static int fetch_ram(const json_t *split)
 bool kmr_ctl_split_state_is_lost(const struct kmr_ctl_transfer *transfer)
 {
     const json_t *split = find_split(transfer);
-    int fd = split ? fetch_ram(split) : -1;
+
+    if (!split) {
+        return false;
+    }
+    int fd = fetch_ram(split);
 
     if (fd >= 0) {
         close(fd);
     }
+    /* Only a socket that is missing or dead proves that the holder is gone. */
     return fd == -ENOENT || fd == -ECONNREFUSED;
 }
 
+/*
+ * Writes the split state `path` with the RAM of `stream` to `scratch`, in the
+ * blocks that were reserved for an undo, and renames that over `path`. Returns
+ * 0 or -errno.
+ */
 static int join(struct kmr_ctl_ram_stream stream, const char *vm,
                 const char *path, const char *scratch)
 {

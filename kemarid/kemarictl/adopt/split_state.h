@@ -3,11 +3,14 @@
 #define KMR_KEMARICTL_ADOPT_SPLIT_STATE_H
 
 /*
- * A split state is a saved state whose file lacks the RAM (ram_stream.h).
+ * A saved state is the file in which a guest passes between plain libvirt and
+ * the cluster (transfer.h). It is split if it lacks the RAM (ram_stream.h),
+ * which a process holds instead (ram_holder.h). Joining writes the RAM into the
+ * file.
  *
- * The transfer's evidence "split" describes the holder of the RAM. It applies
- * only to the file with its "inode", so one rename replaces a split state by a
- * joined one.
+ * The object "split" in the transfer's `evidence` has the holder's "path" and
+ * "secret", and the "bytes" of RAM. It applies only to the file with its
+ * "inode", so one rename replaces a split state by a joined one.
  */
 
 #include <stdio.h>
@@ -16,10 +19,10 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/transfer.h"
 
-/* Returns the evidence for `file` and `bytes` of RAM, or NULL and errno. */
+/* Returns a new "split" for `file` and `bytes` of RAM, or NULL and errno. */
 json_t *kmr_ctl_split_state_new(FILE *file, uint64_t bytes);
 
-/* Returns the holder that the evidence `split` names. It points into that. */
+/* Returns the holder that `split` names. Its strings belong to `split`. */
 struct kmr_ctl_ram_holder kmr_ctl_split_state_holder(const json_t *split);
 
 /* Returns true if the saved state is split, and its RAM is gone. */

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Starts a guest in plain libvirt, and removes it from the cluster. */
+/*
+ * Starts a guest in plain libvirt, and removes it from the cluster. See
+ * transfer_back.h. `maps` says that the new QEMU maps the RAM of a split state
+ * (split_state.h), which need not be written to the file first.
+ */
 #include "kemarictl/adopt/transfer_back.h"
 
 #include <errno.h>
@@ -32,7 +36,7 @@ kmr_err kmr_ctl_transfer_back_stop(struct kmr_ctl_vm *vm)
     int err = kmr_ctl_vm_enable(vm, false);
 
     if (err == -ENOENT) {
-        return 0;
+        return 0; /* The VM has no resource. */
     }
     TRY(err);
     unsigned shutdown_s =
@@ -58,8 +62,8 @@ static kmr_err release_reservations(const xmlNode *config,
 }
 
 /*
- * Loads the saved state into a new QEMU, which stays paused. If that `maps` the
- * RAM of a split state, the room for a joined one remains reserved.
+ * Loads the saved state into a new QEMU, which stays paused. With `maps`, the
+ * disk space for a joined state remains reserved, in case this attempt fails.
  */
 static kmr_err restore(struct kmr_ctl_transfer *transfer, bool maps)
 {
@@ -79,6 +83,7 @@ static kmr_err restore(struct kmr_ctl_transfer *transfer, bool maps)
                                        NULL, (uint64_t)status.st_size);
 
     if (err) {
+        /* The guest has not run, so its saved state remains valid. */
         QUIETLY(kmr_ctl_transfer_save_renew(transfer));
         return kmr_ctl_fail(err,
                             "%s; to boot from the disks instead, delete %s",
@@ -87,6 +92,7 @@ static kmr_err restore(struct kmr_ctl_transfer *transfer, bool maps)
     return 0;
 }
 
+/* Gives libvirt back the domain's definition, and its autostart flag. */
 static kmr_err define(const struct kmr_ctl_transfer *transfer,
                       const struct kmr_ctl_local_domain *domain)
 {
@@ -103,6 +109,10 @@ static kmr_err define(const struct kmr_ctl_transfer *transfer,
     return kmr_ctl_local_domain_run(KMR_ARGV("autostart", transfer->vm), NULL);
 }
 
+/*
+ * Restores or boots the guest, unless it was stopped. A repeated call skips
+ * what is done already.
+ */
 static kmr_err start_in_libvirt(struct kmr_ctl_vm *vm,
                                 struct kmr_ctl_transfer *transfer, bool maps)
 {
@@ -150,6 +160,7 @@ static kmr_err leave_cluster(struct kmr_ctl_vm *vm,
         return kmr_ctl_fail(-EBUSY, "kemarid has started %s meanwhile",
                             vm->name);
     }
+    /* An interrupted live migration leaves libvirt's own guest paused. */
     if (!domain.managed && domain.state == KMR_CTL_RUN_HALTED) {
         TRY(kmr_ctl_transfer_live_abandon(vm->name));
     }
@@ -158,7 +169,7 @@ static kmr_err leave_cluster(struct kmr_ctl_vm *vm,
     TRY(start_in_libvirt(vm, transfer, false));
     kmr_ctl_transfer_tpm_end(transfer);
     puts("Removing the VM from the cluster");
-    /* The pin is deleted with the resource. */
+    /* The resource takes its location constraint, the pin, with it. */
     TRY(kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_REMOVING));
     TRY(kmr_ctl_vm_delete_resource(vm));
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_definition_remove,
