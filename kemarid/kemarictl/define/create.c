@@ -1,5 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Takes a new definition to a protected VM. See create.h. */
+/*
+ * Takes a new definition to a protected VM. See create.h.
+ *
+ * The origin is the node that has the initial data. A VM that starts afresh is
+ * recorded as an unfinished CREATE (unfinished.h) until it boots. One whose
+ * replicas are left from an earlier life gets no such record.
+ */
 #include "kemarictl/define/create.h"
 
 #include <errno.h>
@@ -27,22 +33,23 @@ bool kmr_ctl_create_is_new(const struct kmr_ctl_operation *op)
            (op->resuming || !vm->definition || vm->generation == 0);
 }
 
-static bool is_here(const struct kmr_ctl_operation *op,
-                    const struct kmr_ctl_definition *new)
+/* A VM with shared disks has no origin, and any node can inspect them. */
+static bool is_origin_here(const struct kmr_ctl_operation *op,
+                           const struct kmr_ctl_definition *new)
 {
     return !new->origin || strcmp(new->origin, op->vm.node) == 0;
 }
 
-static bool is_local(const struct kmr_ctl_disk *disk)
+static bool has_local_path(const struct kmr_ctl_disk *disk)
 {
     return disk->path && g_path_is_absolute(disk->path);
 }
 
-/* kemarid creates the TPM state image. */
+/* The TPM state image never counts as missing, because kemarid creates it. */
 static bool is_missing(const struct kmr_ctl_disk *disk)
 {
-    return !disk->is_tpm && is_local(disk) && access(disk->path, F_OK) != 0 &&
-           errno == ENOENT;
+    return !disk->is_tpm && has_local_path(disk) &&
+           access(disk->path, F_OK) != 0 && errno == ENOENT;
 }
 
 /* ---- The devices ---- */
@@ -53,7 +60,7 @@ static bool is_empty(const struct kmr_ctl_disk *disk)
     struct kmr_image image;
 
     return is_missing(disk) ||
-           (is_local(disk) &&
+           (has_local_path(disk) &&
             kmr_image_inspect(disk->path, disk->format, SCAN_TIMEOUT_MS, &image,
                               why) == 0 &&
             image.data == KMR_IMAGE_EMPTY && !image.has_backing);
@@ -77,7 +84,7 @@ kmr_err kmr_ctl_create_convert(struct kmr_ctl_operation *op,
     TRY(kmr_ctl_domain_parse(new->xml, new->vm, &domain));
     bool allowed = installs ||
                    kmr_ctl_command_flag(op->args, "--allow-guest-changes") ||
-                   (is_here(op, new) && !has_data(domain));
+                   (is_origin_here(op, new) && !has_data(domain));
     KMR_CTL_CONVERSION_AUTO struct kmr_ctl_conversion conversion =
         kmr_ctl_convert(domain->root->doc,
                         new->storage == KMR_CTL_STORAGE_REPLICATED, allowed);
@@ -128,7 +135,7 @@ static kmr_err list_missing(const struct kmr_ctl_operation *op,
 kmr_err kmr_ctl_create_images(const struct kmr_ctl_operation *op,
                               const struct kmr_ctl_definition *new)
 {
-    if (!kmr_ctl_create_is_new(op) || !is_here(op, new)) {
+    if (!kmr_ctl_create_is_new(op) || !is_origin_here(op, new)) {
         return 0;
     }
     json_auto_t *sizes = json_object();
@@ -150,11 +157,14 @@ static struct kmr_ctl_provision provision_of(
     };
 }
 
+/*
+ * Sets the sizes of the images that the hosts need, and plans those of --size.
+ */
 static kmr_err measure(struct kmr_ctl_operation *op,
                        const struct kmr_ctl_definition *new,
                        struct kmr_ctl_provision *provision)
 {
-    if (!is_here(op, new)) {
+    if (!is_origin_here(op, new)) {
         return kmr_ctl_provision_ask_sizes(provision);
     }
     struct kmr_ctl_domain *existing = kmr_ctl_domain_copy(new->domain);
@@ -183,8 +193,9 @@ static kmr_err check_hosts(struct kmr_ctl_operation *op,
     }
     TRY(measure(op, new, &provision));
     /*
-     * A VM that `undefine` has left its replicas is not new, under any name.
-     * Their histories must stay, because they decide which one boots.
+     * `undefine` may have left replicas of this UUID, even under another name.
+     * If a trial check then fails, the hosts keep their data, and the replicas
+     * keep their histories, which decide which one boots.
      */
     if (kmr_ctl_records_is_history_of(new->vm, new->domain->uuid)) {
         KMR_CTL_PLAN_AUTO struct kmr_ctl_plan unused = {};
@@ -192,6 +203,7 @@ static kmr_err check_hosts(struct kmr_ctl_operation *op,
         provision.plan = &unused;
         provision.keep_data = QUIETLY(kmr_ctl_provision(&provision)) != 0;
     }
+    /* A kind of 0 means that the operation is not recorded. */
     op->record.kind = provision.keep_data ? 0 : KMR_CTL_UNFINISHED_CREATE;
     provision.plan = &op->plan;
     return kmr_ctl_provision(&provision);
@@ -225,6 +237,10 @@ kmr_err kmr_ctl_create_check(struct kmr_ctl_operation *op,
 
 /* ---- The start ---- */
 
+/*
+ * Creates the images that the hosts lack. With `keep_data`, an image that has
+ * data is no error.
+ */
 static kmr_err provide(const struct kmr_ctl_vm *vm, bool keep_data)
 {
     struct kmr_ctl_provision provision = provision_of(vm->definition, vm);
@@ -265,6 +281,7 @@ kmr_err kmr_ctl_create_start(struct kmr_ctl_operation *op)
                                    &op->record));
         TRY(kmr_ctl_create_replicas(vm));
     } else if (!vm->has_resource && vm->generation == 0) {
+        /* The VM returns to the replicas that an earlier one has left. */
         TRY(provide(vm, true));
     }
     TRY(kmr_ctl_precondition_provide(&vm->cluster));

@@ -33,7 +33,10 @@ kmr_err kmr_ctl_create_images(const struct kmr_ctl_operation *op,
 /* Gives all hosts the files of a loaded VM that has yet to boot. */
 kmr_err kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm);
 
-/* Does that for the stored VM, boots it, and has the runner await a standby. */
+/*
+ * Gives the stored VM its replicas and its resource, and boots it. The runner
+ * (operation.h) then waits for its standby.
+ */
 kmr_err kmr_ctl_create_start(struct kmr_ctl_operation *op);
 
 #endif

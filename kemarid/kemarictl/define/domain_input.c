@@ -88,7 +88,10 @@ static void order_boot(const xmlNode *first, xmlNode *later)
     }
 }
 
-/* These options of virt-install make files that it deletes when it exits. */
+/*
+ * Refuses an installer's kernel or generated medium, because virt-install
+ * deletes those files when it exits.
+ */
 static kmr_err check_installer(const xmlNode *first, const xmlNode *later)
 {
     bool temporary =
@@ -106,6 +109,10 @@ static kmr_err check_installer(const xmlNode *first, const xmlNode *later)
                   "--print-xml and then run: kemarictl adopt");
 }
 
+/*
+ * Makes `input->domain` also do the installation of `first`, which may be the
+ * same domain.
+ */
 static kmr_err merge(const struct kmr_ctl_domain *first,
                      struct kmr_ctl_domain_input *input)
 {
@@ -120,6 +127,7 @@ static kmr_err merge(const struct kmr_ctl_domain *first,
     return kmr_ctl_domain_refresh(later);
 }
 
+/* virt-install's first domain tries the disk late, and ends at a reboot. */
 static bool is_installer(const xmlNode *root)
 {
     return kmr_xml_find(root, "self::*[on_reboot='destroy']"

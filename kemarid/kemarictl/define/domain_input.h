@@ -22,9 +22,9 @@ struct kmr_ctl_domain_input {
 };
 
 /*
- * Reads `path` once, so it may be a pipe, or "-" for the standard input. With
- * `boots`, the first of those two domains is also understood by itself. `input`
- * must be zeroed, and gets scratch values.
+ * Reads `path` once, so it may be a pipe, or "-" for the standard input. If the
+ * caller `boots` the VM, virt-install's first domain alone also counts as an
+ * installation. `input` must be zeroed, and gets scratch values.
  */
 kmr_err kmr_ctl_domain_input_read(const char *path, bool boots,
                                   struct kmr_ctl_domain_input *input);

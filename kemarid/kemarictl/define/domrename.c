@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Renames a stopped VM. It keeps its UUID, its images and its ownership record.
+ * Implements `kemarictl domrename`. The stopped VM keeps its UUID, its images
+ * and its ownership record.
  *
- * Under the new name, a boot without the records would take the origin's
- * replica for current. So the operation is recorded under both names, and the
- * renamed resource is banned until every node has followed. It can only be
- * finished, because some nodes may have given up the old name.
+ * The CIB changes first, and then each node renames its records (records.h).
+ * Without those, a boot would take the origin's replica for current. So the
+ * renamed resource is banned until every node has followed, and the operation
+ * is recorded as unfinished under both names. It cannot be undone, because some
+ * nodes may have given up the old name.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -35,7 +37,10 @@ struct names {
     const char *vm, *new_vm;
 };
 
-/* Returns the new ID of a part of the resource. */
+/*
+ * Returns the new form of "PRIMITIVE", "PRIMITIVE-..." or "kemari-...-VM". Any
+ * other ID stays as it is.
+ */
 static const char *new_id_of(const char *id, const struct names *names)
 {
     if (g_str_equal(id, names->id) ||
@@ -50,7 +55,10 @@ static const char *new_id_of(const char *id, const struct names *names)
     return id;
 }
 
-/* A later VM of the old name needs these IDs for itself. */
+/*
+ * Renames the IDs within `top`, and the constraints' references to them. A
+ * later VM of the old name needs these IDs for itself.
+ */
 static void rename_ids(xmlNode *config, xmlNode *top, const struct names *names)
 {
     KMR_XML_EACH(element, top, "descendant-or-self::*[@id]") {
@@ -76,6 +84,7 @@ static kmr_err rename_resource(xmlNode *config, const char *vm, const char *to)
                            kmr_ctl_vm_resource_choose_id(config, to, NULL), vm,
                            to };
     xmlNode *top = resource.clone[0] ? primitive->parent : primitive;
+    /* Kemari's own constraint for an opt-in cluster is renamed, too. */
     xmlNode *allowance = kmr_xml_findf(config,
                                        "constraints/*[@id='%s-kemari-allow' or "
                                        "@id='%s-clone-kemari-allow']",
@@ -90,7 +99,7 @@ static kmr_err rename_resource(xmlNode *config, const char *vm, const char *to)
     rename_ids(config, top, &names);
     rename_ids(config, allowance, &names);
     kmr_ctl_vm_resource_set_vm(primitive, to);
-    /* No node has an empty name. */
+    /* No node has an empty name, so this pin bans the resource everywhere. */
     kmr_ctl_constraints_pin(config, kmr_ctl_text(BAN_ID, to),
                             kmr_ctl_xml_str(top, "@id"), "");
     return 0;
@@ -109,7 +118,10 @@ static kmr_err parse(struct kmr_ctl_operation *op)
     return 0;
 }
 
-/* libvirt would derive another UUID and another UEFI file from the new name. */
+/*
+ * Returns the XML with the new name. It spells out the UUID and the file of the
+ * UEFI variables, which would otherwise be derived from that name.
+ */
 static char *rename_domain(const struct kmr_ctl_domain *old, const char *name)
 {
     xmlNode *root = kmr_ctl_domain_copy(old)->root;
@@ -182,6 +194,11 @@ static kmr_err check_names(const struct kmr_ctl_vm *vm,
     return kmr_ctl_records_check_unused(to);
 }
 
+/*
+ * An interrupted run has got to one of three points. Before its change of the
+ * CIB, the old definition exists. After that, the new name has the record, too.
+ * At the end, only the old name's record is left.
+ */
 static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct renaming *renaming = op->state;

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Implements `kemarictl edit` and `dumpxml`. */
+/*
+ * Implements `kemarictl edit` and `dumpxml`. `edit` writes the XML to a draft
+ * file, has an editor or its options change that, and then runs the phases of
+ * `define` on it. After a failure, a draft from the editor is kept.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -59,7 +63,10 @@ static kmr_err change_draft(struct edit *edit, const struct kmr_ctl_args *args)
     return 0;
 }
 
-/* The VM is locked only afterward, or an open editor would block backups. */
+/*
+ * Makes the draft. The runner (operation.h) locks the VM only after this phase,
+ * so that an open editor does not block its backups.
+ */
 static kmr_err parse(struct kmr_ctl_operation *op)
 {
     struct edit *edit = op->state;
@@ -71,7 +78,7 @@ static kmr_err parse(struct kmr_ctl_operation *op)
     if (get_definition(&op->vm.cluster, op->vm.name, &define->edited) != 0 ||
         (define->edited->file &&
          kmr_ctl_definition_validate(define->edited) != 0)) {
-        return -EIO; /* Neither is a usage error. */
+        return -EIO; /* The runner would take -EINVAL for a usage error. */
     }
     TRY(change_draft(edit, op->args));
     g_file_get_contents(edit->draft, &xml, NULL, NULL);
@@ -88,8 +95,12 @@ static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct edit *edit = op->state;
 
-    TRY(edit->define.new ? kmr_ctl_define_check(op) : 0);
-    edit->keeps_draft &= !op->dry_run;
+    if (edit->define.new) {
+        TRY(kmr_ctl_define_check(op));
+    }
+    if (op->dry_run) {
+        edit->keeps_draft = false;
+    }
     return 0;
 }
 
@@ -97,7 +108,9 @@ static kmr_err run(struct kmr_ctl_operation *op)
 {
     struct edit *edit = op->state;
 
-    TRY(edit->define.new ? kmr_ctl_define_run(op) : 0);
+    if (edit->define.new) {
+        TRY(kmr_ctl_define_run(op));
+    }
     edit->keeps_draft = false;
     return 0;
 }

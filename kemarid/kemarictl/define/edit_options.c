@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Changes a domain's size, with all the elements that must agree with it. */
+/*
+ * Applies the options of `kemarictl edit` to a domain's XML. --memory and
+ * --vcpus also change the elements that must agree with the new size.
+ */
 #include "kemarictl/define/edit_options.h"
 
 #include <errno.h>
@@ -30,6 +33,7 @@ const struct kmr_ctl_option kmr_ctl_edit_options[] = {
 bool kmr_ctl_edit_options_given(const struct kmr_ctl_args *args)
 {
     for (const struct kmr_ctl_option *o = kmr_ctl_edit_options; o->name; o++) {
+        /* The only flag, --force, changes nothing by itself. */
         if (o->value && kmr_ctl_command_value(args, o->name)) {
             return true;
         }
@@ -45,6 +49,7 @@ static kmr_err refuse(const char *option, const char *obstacle)
                         obstacle, option);
 }
 
+/* Sets an attribute of the optional `node`, or its content for NULL. */
 static void set_number(xmlNode *node, const char *attribute, uint64_t number)
 {
     const char *text = kmr_ctl_text("%" G_GUINT64_FORMAT, number);
@@ -78,7 +83,10 @@ static uint64_t page_bytes(const xmlNode *root)
         return kmr_xml_find(root, "memoryBacking/hugepages") ? HUGE_PAGE_BYTES
                                                              : 1;
     }
-    /* Unlike the other sizes, this one is an attribute. */
+    /*
+     * The parser of sizes reads an element's content, so a copy gets that. The
+     * mode 2 copies the attributes, which include the unit.
+     */
     copy = xmlCopyNode(page, 2);
     xmlNodeAddContent(copy, BAD_CAST size);
     bytes = kmr_domxml_size_bytes(copy);
@@ -141,6 +149,7 @@ static kmr_err set_memory(xmlNode *root, const char *text)
 
 /* ---- The vCPUs ---- */
 
+/* Returns a count of the <topology>, which is 1 if it is absent. */
 static uint64_t factor(const xmlNode *topology, const char *attribute)
 {
     const char *text = kmr_ctl_xml_str(topology, "@%s", attribute);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Compares a guest's memory with that of its hosts. QEMU allocates it only when
- * the guest writes to it, so an oversized guest boots, and is killed later.
+ * Refuses a guest's memory size that is implausibly small, or too large for its
+ * hosts. QEMU allocates the memory only when the guest writes to it, so an
+ * oversized guest would boot, and be killed later.
  */
 #include "kemarictl/define/host_memory.h"
 
@@ -17,7 +18,7 @@
 #define PLAUSIBLE_MIN_BYTES (16u << 20)
 #define PLAUSIBLE_SHRINK_FACTOR 8
 
-/* The balloon takes what exceeds <currentMemory>.  */
+/* The balloon takes what exceeds <currentMemory>. */
 static uint64_t usable_bytes(const struct kmr_ctl_domain *domain)
 {
     const xmlNode *current = kmr_xml_child(domain->root, "currentMemory");
@@ -43,7 +44,10 @@ kmr_err kmr_ctl_host_memory_check_typo(const struct kmr_ctl_definition *old,
         new->vm, (double)after / (1 << 20));
 }
 
-/* Huge pages have a pool of their own, without which QEMU does not start. */
+/*
+ * Returns the guest's memory in normal pages. Huge pages need no check: they
+ * have a pool of their own, without which QEMU does not start.
+ */
 static uint32_t normal_mib(const struct kmr_ctl_definition *definition)
 {
     if (!definition || kmr_domxml_has_huge_pages(definition->domain->dom)) {
@@ -52,6 +56,7 @@ static uint32_t normal_mib(const struct kmr_ctl_definition *definition)
     return (uint32_t)MIN(definition->domain->memory_bytes >> 20, INT32_MAX);
 }
 
+/* Adds the buffers that the checkpoints need on a host. */
 static long long demand_mib(const char *vm, uint32_t guest_mib)
 {
     struct kmr_vm_config config =

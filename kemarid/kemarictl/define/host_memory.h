@@ -6,9 +6,9 @@
 #include "kemarictl/vm/vm.h"
 
 /*
- * Refuses a `new` definition of the loaded `vm` that has more memory than its
- * present one, and than its hosts. A host that has not reported its size counts
- * as large enough. It blocks, and follows error.h.
+ * Refuses a `new` definition that gives the loaded `vm` more memory, if too few
+ * hosts could then run its primary and any standby. A host that has not
+ * reported its size counts as large enough. It blocks, and follows error.h.
  */
 kmr_err kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
                                   const struct kmr_ctl_definition *new);

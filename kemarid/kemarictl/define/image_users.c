@@ -29,7 +29,7 @@ struct search {
 };
 
 G_GNUC_PRINTF(2, 3)
-static void object(struct search *search, const char *format, ...)
+static void add_obstacle(struct search *search, const char *format, ...)
 {
     g_autofree char *text = NULL, *valid = NULL;
     va_list args;
@@ -41,7 +41,10 @@ static void object(struct search *search, const char *format, ...)
     json_object_set_new(search->obstacles, valid, json_true());
 }
 
-/* Returns a text to g_free(), or NULL unless `path` can be an image. */
+/*
+ * Returns the file's identity, to g_free(): its device and inode, or the number
+ * of a block device. Returns NULL unless `path` can be an image.
+ */
 static char *identity(const char *path)
 {
     struct stat status;
@@ -64,8 +67,8 @@ static char *backing_of(struct search *search, const char *path)
     int err = kmr_image_qcow2_header(path, &header);
 
     if (err == -ETIMEDOUT || err == -EIO) {
-        object(search, "cannot tell whether %s is an overlay: %s", path,
-               strerror(-err));
+        add_obstacle(search, "cannot tell whether %s is an overlay: %s", path,
+                     strerror(-err));
     }
     if (err || !header.backing[0]) {
         return NULL;
@@ -76,10 +79,13 @@ static char *backing_of(struct search *search, const char *path)
 }
 
 /*
- * Follows the backing chain of `start`. A domain's XML need not list that.
- * Without a `user`, the file was merely found, and may be one of the images.
+ * Adds an obstacle if `start` or one of its bases is among the VM's images. A
+ * domain's XML need not list the bases, so the headers are read. `user` is NULL
+ * for a file that was merely found in a directory, which may be such an image
+ * itself.
  */
-static void follow(struct search *search, const char *start, const char *user)
+static void search_chain(struct search *search, const char *start,
+                         const char *user)
 {
     g_autofree char *path = g_strdup(start), *by = g_strdup(user);
 
@@ -89,7 +95,7 @@ static void follow(struct search *search, const char *start, const char *user)
         char *backing;
 
         if (*ours && by) {
-            object(search, "%s is used by %s", ours, by);
+            add_obstacle(search, "%s is used by %s", ours, by);
         }
         if (!id || *ours || json_object_get(search->seen, id)) {
             return;
@@ -112,21 +118,22 @@ static void search_neighbor(struct search *search,
         return;
     }
     if (!domain) {
-        object(search, "%s", neighbor->doubt);
+        add_obstacle(search, "%s", neighbor->doubt);
         return;
     }
     /* The UUID leads to the TPM's state. */
     if (strcmp(domain->uuid, kmr_domxml_uuid(search->dom)) == 0) {
-        object(search, "%s has the VM's UUID", neighbor->title);
+        add_obstacle(search, "%s has the VM's UUID", neighbor->title);
     }
-    follow(search, domain->nvram, neighbor->title);
+    search_chain(search, domain->nvram, neighbor->title);
     KMR_XML_EACH(file, domain->root, USED_FILES) {
-        follow(search, kmr_ctl_xml_str(file, "."), neighbor->title);
+        search_chain(search, kmr_ctl_xml_str(file, "."), neighbor->title);
     }
 }
 
 /* ---- Overlays that no domain uses now, such as templates ---- */
 
+/* Adds the directories of libvirt's active storage pools. */
 static void add_pools(struct search *search)
 {
     g_auto(GStrv) pools = kmr_file_list(POOL_DIR);
@@ -159,7 +166,7 @@ static void search_directories(struct search *search)
         for (char **name = names; *name; name++) {
             g_autofree char *path = g_build_filename(directory, *name, NULL);
 
-            follow(search, path, NULL);
+            search_chain(search, path, NULL);
         }
     }
 }
@@ -173,6 +180,9 @@ static bool has_entry(const char *directory, const char *name)
     return access(path, F_OK) == 0;
 }
 
+/*
+ * Notes one of the VM's images, and checks for a backup or a process using it.
+ */
 static void add_image(struct search *search, const char *path)
 {
     g_autofree char *id = identity(path), *parent = g_path_get_dirname(path);
@@ -188,10 +198,10 @@ static void add_image(struct search *search, const char *path)
     }
     if (has_entry(parent, "SHA256SUMS") &&
         has_entry(parent, KMR_CTL_BACKUP_DOMAIN)) {
-        object(search, "%s is part of a backup", path);
+        add_obstacle(search, "%s is part of a backup", path);
     }
     if (kmr_image_inspect(path, "raw", 0, &image, why) == 0 && image.in_use) {
-        object(search, "%s is used by a process", path);
+        add_obstacle(search, "%s is used by a process", path);
     }
 }
 

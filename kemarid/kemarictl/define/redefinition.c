@@ -57,6 +57,7 @@ static bool has_same_images(const struct kmr_ctl_disk *one,
            has_same_images(one->backing, other->backing);
 }
 
+/* Returns true if `domain` writes to all that `other` writes to. */
 static bool has_writable_disks_of(const struct kmr_ctl_domain *domain,
                                   const struct kmr_ctl_domain *other)
 {
@@ -129,7 +130,10 @@ kmr_err kmr_ctl_redefinition_check(const struct kmr_ctl_vm *vm,
 
 /* ---- The first boot ---- */
 
-/* An ownership record outlives the resource and the definition. */
+/*
+ * Warns that a new origin has no effect: the ownership record says which
+ * replica boots, and it outlives the resource and the definition.
+ */
 static void warn_of_record(struct kmr_ctl_plan *plan,
                            const struct kmr_ctl_vm *vm, const char *origin)
 {
@@ -148,7 +152,10 @@ static void warn_of_record(struct kmr_ctl_plan *plan,
                       origin, vm->name);
 }
 
-/* A command that is typed on the wrong node makes that the origin. */
+/*
+ * The origin, whose images boot first, is by default the node on which the
+ * command is typed. A missing image suggests that this is the wrong one.
+ */
 static void warn_of_origin(struct kmr_ctl_plan *plan,
                            const struct kmr_ctl_domain *domain,
                            const char *node)
@@ -171,6 +178,7 @@ void kmr_ctl_redefinition_warn(struct kmr_ctl_plan *plan,
 {
     const char *old_origin = vm->definition ? vm->definition->origin : NULL;
 
+    /* A generation of 0 means that no guest has booted under this name. */
     if (new->origin && vm->generation == 0) {
         /* A replica's history follows the UUID, as in a rename by hand. */
         if (kmr_ctl_records_is_history_of(vm->name, new->domain->uuid)) {

@@ -7,9 +7,10 @@
 #include "kemarictl/run/operation.h"
 
 /*
- * Declares the DEFINE, with the VM's optional `former` name. Fails at once if
- * the guard would refuse the plan so far. The checks of the hosts are slow, and
- * would advise deleting an image that belongs to another VM.
+ * Adds `new` to the plan (guard/plan.h), with the VM's optional `former` name.
+ * Fails at once if the guard would refuse the plan so far. The checks of the
+ * hosts come later, because they are slow, and would advise deleting an image
+ * that belongs to another VM.
  */
 kmr_err kmr_ctl_redefinition_plan(struct kmr_ctl_operation *op,
                                   const struct kmr_ctl_definition *new,
@@ -20,9 +21,10 @@ kmr_err kmr_ctl_redefinition_check(const struct kmr_ctl_vm *vm,
                                    const struct kmr_ctl_definition *new);
 
 /*
- * An older CIB can take the guest's images out of its definition. Returns a
- * copy of the defined domain with those that `new` puts back, which is no
- * change for the guest.
+ * If an older CIB is restored, the definition may no longer name the images
+ * that the guest uses. kemarid reports those as `redefined_disks`. Returns a
+ * copy of the defined domain, in which each such disk is corrected if `new`
+ * names its image again. That is no change for the guest.
  */
 struct kmr_ctl_domain *kmr_ctl_redefinition_put_back(
     const struct kmr_ctl_vm *vm, const struct kmr_ctl_domain *new);

@@ -15,7 +15,7 @@
 #define VIRSH_TIMEOUT_MS 30000u
 
 
-/* The conversion replaces a pool's volume by its path only later. */
+/* A pool's volume is looked up, because convert.h replaces it only later. */
 const char *kmr_ctl_storage_mode_find_path(const struct kmr_ctl_disk *disk)
 {
     const char *pool = kmr_ctl_xml_str(disk->element, "source/@pool");
@@ -47,8 +47,8 @@ static bool is_shared(const char *path)
 }
 
 /*
- * The reservation of an RBD image needs no set-up. Shared UEFI variables could
- * not be reserved.
+ * Only RBD images are reserved by default, because they need no set-up for it.
+ * UEFI variables on shared storage rule it out: they could not be reserved.
  */
 static bool suits_reservation(const struct kmr_ctl_domain *domain)
 {

@@ -8,8 +8,10 @@
 #include "kemarictl/vm/definition.h"
 
 /*
- * Returns replicated, unless all writable disks of the domain are known to be
- * on a network or a cluster storage. The call blocks.
+ * Returns REPLICATED, unless all writable disks of the domain are known to be
+ * on a network or a cluster storage. Then it is RESERVED, in which the storage
+ * lets only the primary write, if they are all RBD images, and otherwise
+ * SHARED. The call blocks.
  */
 enum kmr_ctl_storage kmr_ctl_storage_mode_choose(
     const struct kmr_ctl_domain *domain);

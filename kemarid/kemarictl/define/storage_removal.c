@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Lists and deletes all that a guest has written to on this node: its images,
- * its UEFI variables and its TPM. See storage_removal.h.
+ * Lists and deletes all that a guest has written to: its images, its UEFI
+ * variables and its TPM. See storage_removal.h.
+ *
+ * Both steps are tasks (task.h), whose function NAME_run() runs on each host.
+ * The survey changes nothing, and its `errors` are obstacles to the deletion.
  */
 #include "kemarictl/define/storage_removal.h"
 
@@ -28,7 +31,7 @@
 
 #define APPARMOR_PROFILE "/etc/apparmor.d/libvirt/libvirt-%s"
 #define LIBVIRT_STATE "/var/lib/libvirt/qemu"
-#define LIBVIRT_SHORT_NAME 20
+#define LIBVIRT_SHORT_NAME 20 /* characters of a name in its directories */
 #define REMOVE_TIMEOUT_MS 20000u
 
 #define SURVEY_REQUEST(X, OPTIONAL) X(vm, TEXT)
@@ -55,6 +58,7 @@ static bool exists(const char *path)
 
 /* ---- The survey ---- */
 
+/* Lists `path` for deletion. The preview names it only if it `has_data`. */
 static void add(struct survey_storage_reply *survey, const char *path,
                 bool has_data)
 {
@@ -101,7 +105,10 @@ static void add_with_leftovers(struct survey_storage_reply *survey,
     }
 }
 
-/* Only root's links are followed, so a guest's QEMU cannot choose the file. */
+/*
+ * Adds an image file, and its target if it is a symbolic link. Only root's
+ * links are followed, so that a guest's QEMU cannot choose the file.
+ */
 static void add_file(struct survey_storage_reply *survey, const char *path)
 {
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
@@ -208,6 +215,7 @@ static void add_host_files(struct survey_storage_reply *survey,
     add_crash_remains(survey, domain, LIBVIRT_STATE "/channel/target");
 }
 
+/* Adds an obstacle for each other user of the files that are listed so far. */
 static void add_users(struct survey_storage_reply *survey,
                       const xmlNode *config,
                       const struct kmr_ctl_domain *domain)
@@ -274,6 +282,7 @@ kmr_err kmr_ctl_storage_removal_survey(const char **hosts, const char *vm,
 
 /* ---- The deletion ---- */
 
+/* A new volume's mark as blank (lvm.h) is a file, which is deleted with it. */
 static kmr_err delete_volume(const char *path)
 {
     if (exists(path)) {
@@ -297,7 +306,10 @@ static kmr_err delete_file(const char *path)
         err = -errno;
     }
     if (err == -EISDIR && g_str_has_prefix(path, "/var/lib/libvirt/")) {
-        /* QEMU's user could exchange a directory on the way. */
+        /*
+         * rm starts from the opened parent, because QEMU's user could replace a
+         * directory of the path by a link.
+         */
         g_autofree char *opened =
             g_strdup_printf("/proc/%d/fd/%d/%s", getpid(), fd, name);
 

@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Removes a stopped VM. Whatever an interruption leaves must not boot from the
- * wrong data. So the images go while the ownership record still says which are
- * stale, and the definition goes last, because it names them.
+ * Implements `kemarictl undefine`, which removes a stopped VM in this order:
+ * its images if asked to, its resource, the records that the nodes keep
+ * (records.h), and its definition.
+ *
+ * Whatever an interruption leaves must not boot from the wrong data. So the
+ * images go while the ownership record still says which are stale, and the
+ * definition goes last, because it names them.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -26,7 +30,10 @@ struct removal {
 
 /* ---- The storage ---- */
 
-/* After a release, one of the images belongs to a domain of libvirt. */
+/*
+ * Refuses to delete the images of a VM without a definition. After `kemarictl
+ * release`, one node's images belong to a domain of plain libvirt.
+ */
 static kmr_err refuse_undefined(const struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_replica_history history = {};
@@ -88,6 +95,7 @@ static void plan_deletion(struct kmr_ctl_plan *plan, const char *vm,
             kmr_ctl_obstacles_add(&kept, "%s", line);
         }
     }
+    /* Any deletion needs its effect, but an `outdated` one needs no consent. */
     if (storage && !kmr_ctl_plan_find(plan, KMR_CTL_DELETE, vm)) {
         KMR_CTL_PLAN(plan, KMR_CTL_DELETE, .vm = vm, .outdated = true,
                      .text = "  only files without data are left to delete");
@@ -152,6 +160,7 @@ static void plan_resource(struct kmr_ctl_plan *plan,
     }
 }
 
+/* Returns why the nodes must keep the VM's records for now, or NULL. */
 static const char *find_obstacle(const struct kmr_ctl_vm *vm)
 {
     char *obstacle = NULL;
@@ -196,6 +205,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         kmr_ctl_plan_note(plan, "The nodes keep its records, because %s.",
                           removal->obstacle);
     } else {
+        /* All nodes must be online to forget the VM. */
         KMR_CTL_PLAN(plan, KMR_CTL_NEED);
     }
     if (!deletes) {
@@ -209,7 +219,10 @@ static kmr_err check(struct kmr_ctl_operation *op)
 
 /* ---- The removal ---- */
 
-/* The storage would refuse the lower generations of a new ownership record. */
+/*
+ * Releases the reservations of the disks. The storage would otherwise refuse a
+ * new VM, whose ownership record starts again at a lower generation.
+ */
 static kmr_err release_disks(const struct kmr_ctl_vm *vm)
 {
     if (!vm->definition || vm->generation == 0 ||
@@ -240,7 +253,10 @@ static kmr_err remove_vm(struct kmr_ctl_operation *op)
     if (removal->obstacle) {
         return 0;
     }
-    /* Until it forgets the VM, kemarid replaces a missing TPM state image. */
+    /*
+     * The files are deleted a second time, because kemarid replaces a missing
+     * TPM state image until it forgets the VM.
+     */
     TRY(kmr_ctl_records_forget(vm));
     return kmr_ctl_storage_removal_delete(removal->storage);
 }
