@@ -109,7 +109,10 @@ static void remove_pid_file(const char *vm)
     unlink(kmr_ctl_text(KMR_CTL_RUN_DIR "/%s.pid", vm));
 }
 
-/* Tells the next kemarid that Pacemaker takes the instance for stopped. */
+/*
+ * Writes to the pid file that Pacemaker takes the instance for stopped,
+ * although its QEMU runs on. The next kemarid reads that.
+ */
 static void record_stop(const char *vm)
 {
     const char *path = kmr_ctl_text(KMR_CTL_RUN_DIR "/%s.pid", vm);
@@ -132,6 +135,9 @@ int kmr_ctl_ocf_fallback_stop(const char *vm, const char *verdict,
         [KMR_CTL_QEMU_FORCED_OFF] = "did not power off and was killed",
         [KMR_CTL_QEMU_KILLED] = "was killed",
     };
+    /*
+     * There is no verdict if a person runs the agent, and so asks for the stop.
+     */
     bool may_end = verdict[0] == '\0' || kmr_end_parse(verdict) != KMR_END_NONE;
     enum kmr_ctl_qemu_fate fate = KMR_CTL_QEMU_SPARED;
     struct qemu_info info;

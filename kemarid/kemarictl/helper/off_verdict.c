@@ -18,7 +18,10 @@
 
 #define QUERY_TIMEOUT_MS 20000u
 
-/* Like `kemarictl stop`, a shutdown must not stop other resources. */
+/*
+ * Returns true if the definition keeps the guest off after its own shutdown. As
+ * with `kemarictl stop`, that must not stop other resources.
+ */
 static bool stays_off(struct kmr_ctl_cluster *cluster, const char *vm,
                       const xmlNode *primitive)
 {
@@ -41,6 +44,10 @@ static bool stays_off(struct kmr_ctl_cluster *cluster, const char *vm,
     return true;
 }
 
+/*
+ * Returns the verdict. On the way, it deletes a stored request for a reboot,
+ * and disables the resource of a guest that stays off.
+ */
 static const char *decide(const struct kmr_ctl_cluster *cluster, const char *vm,
                           const xmlNode *primitive, const xmlNode *node,
                           const char *cause)
@@ -49,6 +56,7 @@ static const char *decide(const struct kmr_ctl_cluster *cluster, const char *vm,
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster live = {};
     bool shut_down = strcmp(cause, "shutdown") == 0;
     bool reboots = strcmp(cause, "reboot") == 0;
+    /* This is the CIB's reason to keep the guest off, if it has one. */
     enum kmr_end end =
         kmr_ctl_intent_end(primitive,
                            kmr_xml_find(primitive, "ancestor::clone") != NULL);

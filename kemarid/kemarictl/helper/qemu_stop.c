@@ -61,6 +61,22 @@ static void send_powerdown(void *data)
 
 static void send_query(void *data);
 
+/* Returns true if the primary and the standby have the same checkpoint. */
+static bool is_in_sync(const struct kmr_qmp_status *status)
+{
+    return status->state == KMR_ENGINE_PROTECTED ||
+           status->state == KMR_ENGINE_SYNCHRONIZED;
+}
+
+/* Returns true for a primary that has no synchronized standby yet. */
+static bool runs_alone(const struct kmr_qmp_status *status)
+{
+    return status->role != KMR_ENGINE_ROLE_STANDBY &&
+           (status->state == KMR_ENGINE_NONE ||
+            status->state == KMR_ENGINE_PREPARING ||
+            status->state == KMR_ENGINE_SYNCING);
+}
+
 /*
  * Handles QEMU's replication state, KMR_ENGINE_*. Only a guest without a
  * synchronized standby is shut down. Any other QEMU is killed, because the
@@ -80,14 +96,9 @@ static void on_status(const struct kmr_qmp_client_reply *reply, void *user)
         /* The guest runs elsewhere, and still needs this QEMU's pages. */
         kmr_timer_start(&shutdown->query_timer, QUERY_INTERVAL_MS, send_query,
                         shutdown);
-    } else if (!shutdown->may_end &&
-               !(known && (status.state == KMR_ENGINE_PROTECTED ||
-                           status.state == KMR_ENGINE_SYNCHRONIZED))) {
+    } else if (!shutdown->may_end && !(known && is_in_sync(&status))) {
         spare_qemu(shutdown);
-    } else if (known && status.role != KMR_ENGINE_ROLE_STANDBY &&
-               (status.state == KMR_ENGINE_NONE ||
-                status.state == KMR_ENGINE_PREPARING ||
-                status.state == KMR_ENGINE_SYNCING)) {
+    } else if (known && runs_alone(&status)) {
         shutdown->powerdown_sent = true;
         send_powerdown(shutdown);
     } else {

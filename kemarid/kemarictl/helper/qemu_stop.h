@@ -15,9 +15,10 @@ enum kmr_ctl_qemu_fate {
 };
 
 /*
- * Stops the QEMU `proc` within `timeout_ms`. The guest gets three quarters of
- * that time to shut down before QEMU is killed. Unless the stop `may_end` the
- * guest, QEMU is killed only if the guest continues on the peer.
+ * Stops the QEMU `proc` within `timeout_ms`. `instance` is the UUID that names
+ * its QMP socket. The guest gets three quarters of that time to shut down
+ * before QEMU is killed. Unless the stop `may_end` the guest, QEMU is killed
+ * only if the guest continues on the peer.
  */
 enum kmr_ctl_qemu_fate kmr_ctl_qemu_stop(const struct kmr_proc *proc,
                                          const char *instance, bool may_end,

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Compares the definitions with this node's QEMUs, for kemarid
- * (daemon/definition_watch.h). kemarictl notes each edit that waits for a boot
- * (pending_edit.h), so any other difference came from outside. libvirt
- * completes and rewrites the live XML, so only what it keeps is compared.
+ * The task "redefined" (task.h), with which kemarid finds the guests on this
+ * node that no longer match their definitions (daemon/definition_watch.h).
+ *
+ * kemarictl notes each edit that waits for a boot (pending_edit.h), so any
+ * other difference came from outside. libvirt completes and rewrites the live
+ * XML, so only the disks, NICs, vCPUs and memory size are compared.
  */
 #include "hypervisor/live_domain.h"
 #include "hypervisor/xmltree.h"
@@ -20,12 +22,12 @@
 
 KMR_INFO_LIST_FUNCTIONS(kmr_info_redefined_disk)
 
-/* The request sets `name` and `instance`. The rest is as in the status. */
-#define GUEST(X, OPTIONAL) \
-    X(name, TEXT)          \
-    X(instance, TEXT)      \
-    X(redefined, BOOL)     \
-    X(redefined_disks, LIST(redefined_disk))
+/* The request sets `name` and `instance`, and the reply adds the rest. */
+#define GUEST(X, OPTIONAL)                                            \
+    X(name, TEXT)                                                     \
+    X(instance, TEXT)  /* the UUID of its QEMU */                     \
+    X(redefined, BOOL) /* The definition has changed from outside. */ \
+    X(redefined_disks, LIST(redefined_disk)) /* Their images differ. */
 KMR_INFO_TYPE(guest, GUEST);
 
 /* The reply has only the guests that differ. */
@@ -49,19 +51,23 @@ static const struct kmr_ctl_domain *read_live(const char *vm)
     return kmr_ctl_domain_try(xml);
 }
 
-/* A move of a disk begins with a link from the new path to the old image. */
+/* Returns false only if the two disks are known to have different images. */
 static bool is_same_image(const struct kmr_ctl_disk *live,
                           const struct kmr_ctl_disk *defined)
 {
     uint64_t id;
 
-    /* libvirt looks a pool's volume up, and a reserved export gets a tag. */
+    /*
+     * Two kinds of source cannot be compared: libvirt replaces a pool's volume
+     * by its path, and kemarid appends "@INSTANCE" to a reserved NBD export.
+     */
     if (defined->kind == KMR_CTL_DISK_OTHER ||
         kmr_xml_find(live->element, "source[contains(@name, '@')]") ||
         kmr_ctl_disk_uses(&(struct kmr_ctl_disk){ .identity = live->identity },
                           defined)) {
         return true;
     }
+    /* `move-disk` begins with a link from the new path to the old image. */
     id = live->path && defined->path ? kmr_imagewatch_stat(live->path).id : 0;
     return id != 0 && id == kmr_imagewatch_stat(defined->path).id;
 }
@@ -140,6 +146,7 @@ static bool differs_otherwise(const struct kmr_ctl_domain *live,
                    kmr_ctl_xml_all(defined->root, "devices/interface"));
 }
 
+/* Sets the findings of `guest`, unless its definition cannot be read now. */
 static void compare(const xmlNode *config, const struct kmr_ctl_domain *live,
                     struct kmr_info_guest *guest)
 {
@@ -149,10 +156,15 @@ static void compare(const xmlNode *config, const struct kmr_ctl_domain *live,
     g_autofree char *pending = kmr_ctl_pending_edit_find(config, guest->name);
 
     /* An operation changes the guest and its definition one after the other. */
-    if (kmr_ctl_unfinished_of(config, guest->name).kind != 0 ||
-        (resource.config[0] &&
-         !kmr_ctl_definition_file_responds(resource.config)) ||
-        QUIETLY(kmr_ctl_definition_get(config, guest->name, &definition)) !=
+    if (kmr_ctl_unfinished_of(config, guest->name).kind != 0) {
+        return;
+    }
+    /* The resource's `config` file may be on storage that hangs. */
+    if (resource.config[0] &&
+        !kmr_ctl_definition_file_responds(resource.config)) {
+        return;
+    }
+    if (QUIETLY(kmr_ctl_definition_get(config, guest->name, &definition)) !=
             0 ||
         !definition->domain) {
         return;

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Decides what a demote or a stop means for the guest. See verdict.h.
+ * Decides what a demote or a stop means for the guest. See verdict.h, and the
+ * table under "Demote and stop" in docs/design/failover.md.
  *
  * A guest ends only on evidence of a request. Without any, it leaves if
- * Pacemaker wants it elsewhere, and otherwise it stays.
+ * Pacemaker wants it elsewhere, and otherwise it stays. Pacemaker takes a guest
+ * that has stayed for stopped, and sends no further action. So kemarid repeats
+ * the question meanwhile, without an action.
  */
 #include "kemarictl/helper/verdict.h"
 
@@ -34,13 +37,15 @@
 #define prop kmr_ctl_cib_prop
 
 struct question {
-    /* The caller passes these, and each may be "". */
-    const char *action, *config, *disks;
+    const char *action;         /* "demote", "stop", or "" if kemarid asks */
+    const char *config, *disks; /* the instance's parameters, or "" */
     /* These have node names from Pacemaker's notification, between spaces. */
     const char *to_start, *to_stop, *to_promote, *promoted, *unpromoted;
 
-    const xmlNode *cib, *node, *primitive;
-    GArray *requirements;
+    const xmlNode *cib;
+    const xmlNode *node;      /* the local one */
+    const xmlNode *primitive; /* the VM's, or NULL if it is deleted */
+    GArray *requirements;     /* the resources that it needs (cib_intent.h) */
     bool promotable, quorate;
     bool is_action; /* Pacemaker asks, and not kemarid on its own. */
 };
@@ -97,18 +102,23 @@ static bool is_online(const xmlNode *node)
     return strcmp(crmd, "online") == 0 || g_ascii_strtoll(crmd, NULL, 10) > 0;
 }
 
+/*
+ * A node's shutdown ends the guest if all online nodes shut down, if no other
+ * can take the guest, or if none has done so in time.
+ */
 static enum kmr_end shutdown_request(const struct question *q)
 {
     gint64 since = kmr_ctl_intent_shutdown_time(q->node);
-    bool all = true;
+    bool all_shut_down = true;
 
     if (since <= 0) {
         return KMR_END_NONE;
     }
     KMR_CTL_EACH_CHILD(node, q->node->parent) {
-        all &= !is_online(node) || kmr_ctl_intent_shutdown_time(node) > 0;
+        all_shut_down &=
+            !is_online(node) || kmr_ctl_intent_shutdown_time(node) > 0;
     }
-    if (all) {
+    if (all_shut_down) {
         return KMR_END_CLUSTER_SHUTDOWN;
     }
     if ((q->is_action && !may_leave(q)) ||
@@ -130,6 +140,7 @@ static bool ticket_lapses(const struct question *q)
            (q->is_action || expiry <= g_get_real_time() / G_USEC_PER_SEC);
 }
 
+/* Returns the request that ends the guest, or KMR_END_NONE. */
 static enum kmr_end end_request(const struct question *q)
 {
     enum kmr_end end = kmr_ctl_intent_end(q->primitive, q->promotable);
@@ -152,25 +163,33 @@ static enum kmr_end end_request(const struct question *q)
     return shutdown_request(q);
 }
 
-/* Returns true if an administrator wants the guest off this node. */
+/* Returns true if `primitive` is banned from this node, or is moved away. */
+static bool must_move(const struct question *q, const xmlNode *primitive,
+                      bool promoted)
+{
+    return kmr_ctl_intent_excludes(primitive, promoted, q->node) ||
+           (!q->promotable && kmr_ctl_intent_moves_from(primitive, q->node));
+}
+
+/*
+ * Returns true if an administrator wants the guest off this node, or a resource
+ * that it must run with. Another VM's move does not count.
+ */
 static bool is_sent_away(const struct question *q)
 {
     for (unsigned i = 0; i < q->requirements->len; i++) {
         const struct kmr_ctl_requirement *each = requirement(q, i);
 
         if (each->colocated && !each->is_vms &&
-            (kmr_ctl_intent_excludes(each->primitive, each->promoted,
-                                     q->node) ||
-             (!q->promotable &&
-              kmr_ctl_intent_moves_from(each->primitive, q->node)))) {
+            must_move(q, each->primitive, each->promoted)) {
             return true;
         }
     }
     return kmr_ctl_intent_shutdown_time(q->node) > 0 ||
-           kmr_ctl_intent_excludes(q->primitive, q->promotable, q->node) ||
-           (!q->promotable && kmr_ctl_intent_moves_from(q->primitive, q->node));
+           must_move(q, q->primitive, q->promotable);
 }
 
+/* The promotion score tells whether `node` has the guest or its standby. */
 static bool has_score(const struct question *q, const xmlNode *node, int score)
 {
     return kmr_xml_findf(kmr_ctl_intent_node_state(node),
@@ -179,7 +198,7 @@ static bool has_score(const struct question *q, const xmlNode *node, int score)
 }
 
 /* Returns true if a node that may run the guest has the standby. */
-static bool has_welcome_standby(const struct question *q)
+static bool has_eligible_standby(const struct question *q)
 {
     KMR_CTL_EACH_CHILD(node, q->node->parent) {
         if (has_score(q, node, KMR_SCORE_SYNCHRONIZED) &&
@@ -199,6 +218,7 @@ static bool migration_has_failed(const struct question *q)
                          prop(q->primitive, "id")) != NULL;
 }
 
+/* Resolves the alias and the default of the parameter `disks`. */
 static const char *disk_mode(const char *value)
 {
     if (strcmp(value, "own") == 0) {
@@ -216,19 +236,26 @@ static bool could_boot(const char *config, const char *disks,
            config[0] == '/' && access(config, R_OK) == 0;
 }
 
-/* A stop gets the parameters with which the resource was started. */
+/*
+ * Returns true if `config` or `disks` has a new value, with which the VM could
+ * boot. A stop gets the old values, with which the resource was started.
+ */
 static bool is_reconfigured(const struct question *q)
 {
     const char *set = "instance_attributes";
     const char *config = kmr_ctl_cib_value(q->primitive, set, "config", NULL);
     const char *disks = kmr_ctl_cib_value(q->primitive, set, "disks", NULL);
 
-    /* Rules can give each node another value. A typo is no request. */
-    return config[0] != '\0' && q->config[0] != '\0' &&
-           !kmr_xml_find(q->primitive,
-                         "@template | instance_attributes/rule") &&
-           (strcmp(config, q->config) != 0 ||
-            strcmp(disk_mode(disks), disk_mode(q->disks)) != 0) &&
+    /* With rules or a template, the value for this node is not known. */
+    if (config[0] == '\0' || q->config[0] == '\0' ||
+        kmr_xml_find(q->primitive, "@template | instance_attributes/rule")) {
+        return false;
+    }
+    bool has_changed = strcmp(config, q->config) != 0 ||
+                       strcmp(disk_mode(disks), disk_mode(q->disks)) != 0;
+
+    /* A typo is no request to end the guest. */
+    return has_changed &&
            could_boot(config, disk_mode(disks),
                       kmr_ctl_cib_value(q->primitive, set, "origin", NULL));
 }
@@ -246,7 +273,7 @@ static bool is_storage(const xmlNode *primitive)
 }
 
 /* Returns the scheduler's transition graph, or NULL. */
-static xmlDoc *plan(const struct question *q)
+static xmlDoc *simulate_transition(const struct question *q)
 {
     g_autofree char *path = NULL;
     int fd = g_file_open_tmp("kemari-graph-XXXXXX", &path, NULL);
@@ -281,7 +308,7 @@ static bool loses_storage(const struct question *q)
             continue;
         }
         if (!graph) {
-            graph = plan(q);
+            graph = simulate_transition(q);
         }
         if (!graph) {
             return false;
@@ -302,7 +329,7 @@ static bool loses_storage(const struct question *q)
 
 static bool boots_elsewhere(const struct question *q)
 {
-    g_autoptr(xmlDoc) graph = plan(q);
+    g_autoptr(xmlDoc) graph = simulate_transition(q);
 
     return kmr_xml_findf(xmlDocGetRootElement(graph),
                          "synapse/action_set/rsc_op[@on_node_uuid!='%s']"
@@ -347,7 +374,7 @@ static const char *decide_promotable(const struct question *q)
     }
     /* Between two banned nodes, a guest would be handed over forever. */
     if (!q->is_action && has_score(q, q->node, KMR_SCORE_OWNER) &&
-        !has_welcome_standby(q)) {
+        !has_eligible_standby(q)) {
         return "stay";
     }
     if (is_sent_away(q) ||
@@ -357,16 +384,21 @@ static const char *decide_promotable(const struct question *q)
     return "stay";
 }
 
+/* The CIB of a node that has yet to join may be outdated. */
+static bool has_joined(const struct question *q)
+{
+    return prop(q->cib, "dc-uuid")[0] != '\0' &&
+           kmr_xml_prop_is(kmr_ctl_intent_node_state(q->node), "join",
+                           "member");
+}
+
 static const char *decide(struct question *q)
 {
     g_autoptr(GArray) requirements = NULL;
     enum kmr_end end;
 
-    /* The CIB of a node that has yet to join may be outdated. */
     if (!q->is_action && (kmr_ctl_intent_is_unmanaged(q->primitive, q->node) ||
-                          prop(q->cib, "dc-uuid")[0] == '\0' ||
-                          !kmr_xml_prop_is(kmr_ctl_intent_node_state(q->node),
-                                           "join", "member"))) {
+                          !has_joined(q))) {
         return "stay";
     }
     if (!q->primitive) {
@@ -394,6 +426,7 @@ const char *kmr_ctl_verdict(int argc, const char *const *argv)
     };
     const char *node = kmr_ipc_value(argc, argv, "node");
     const char *instance = kmr_ipc_value(argc, argv, "resource");
+    /* A clone's instance is named like "vm0:1". */
     g_autofree char *resource = g_strndup(instance, strcspn(instance, ":"));
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {
         .timeout_ms = TOOL_TIMEOUT_MS
