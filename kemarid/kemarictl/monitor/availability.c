@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Follows each VM's owner and standby through the history. An isolated node
- * adds its own view later, so most events count only if they come from one
- * of those two. incident_phases.c explains the phases.
+ * Follows each VM's owner, the node that runs its guest, and its standby
+ * through the history. An isolated node adds its own view later, so most events
+ * count only if they come from one of those two.
+ *
+ * An event's `from` and `to` are either phases in capitals, which
+ * incident_phases.c explains, or a subject and its news (history_line.h).
  */
 #include "kemarictl/monitor/availability.h"
 
@@ -13,14 +16,15 @@
 /* All VMs share this. */
 struct walk {
     GPtrArray *periods, *guests;
-    uint64_t onset_us; /* of the current event */
+    uint64_t onset_us; /* when that began which the current event reports */
 };
 
+/* What the events so far have shown about one VM. */
 struct guest {
     const char *vm;
     const struct walk *walk;
-    struct kmr_period *period, *previous;
-    const char *owner, *standby;
+    struct kmr_period *period, *previous; /* the last two, or NULL */
+    const char *owner, *standby;          /* nodes, or NULL */
     const char *candidate; /* the last node that was synchronized */
     bool owner_died;
     bool planned;   /* A person has asked for the guest's end. */
@@ -57,7 +61,10 @@ static void set_start(struct guest *guest, uint64_t time_us)
     guest->period->start_us = time_us;
 }
 
-/* A hold that ends with the loss of the guest was downtime from its start. */
+/*
+ * Begins a period in `state`, unless the guest is in one. HELD and DOWN share a
+ * period: a hold that ends with the loss of the guest was downtime all along.
+ */
 static void enter(struct guest *guest, enum kmr_period_state state,
                   const struct kmr_history_event *event)
 {
@@ -81,7 +88,11 @@ static void enter(struct guest *guest, enum kmr_period_state state,
     }
 }
 
-/* A survivor may have had a later sign of life than the host has saved. */
+/*
+ * Moves an `estimated` start to the time at which a survivor has noticed the
+ * failure. It may have had a later sign of life than the failed host has saved.
+ * After a boot, no such report is to be expected.
+ */
 static void refine_start(struct guest *guest,
                          const struct kmr_history_event *event)
 {
@@ -117,6 +128,7 @@ static void lose_owner(struct guest *guest,
     }
 }
 
+/* A primary that loses its standby holds its output, until it may run alone. */
 static void lose_standby(struct guest *guest,
                          const struct kmr_history_event *event)
 {
@@ -130,7 +142,7 @@ static void lose_standby(struct guest *guest,
 
 /* ---- A VM's events ---- */
 
-/* 0.2 has not recorded why it shut a guest down. */
+/* Returns true if a person has asked for the guest's end in `event`. */
 static bool is_planned(const struct kmr_history_event *event)
 {
     enum kmr_end end = kmr_end_parse(event->object);
@@ -139,10 +151,16 @@ static bool is_planned(const struct kmr_history_event *event)
     if (end == KMR_END_POWEROFF) {
         return !IS(event->from, "SHUTTING_DOWN");
     }
-    return event->object[0]
-               ? end >= KMR_END_DISABLED && end <= KMR_END_BY_HAND &&
-                     end != KMR_END_NODE_SHUTDOWN
-               : IS(event->to, "SHUTTING_DOWN");
+    /* 0.2 has not recorded why it shut a guest down. */
+    if (!event->object[0]) {
+        return IS(event->to, "SHUTTING_DOWN");
+    }
+    /*
+     * These rows of guest_end.h are requests. Whoever shuts down one node has
+     * not asked for the end of its guests.
+     */
+    return end >= KMR_END_DISABLED && end <= KMR_END_BY_HAND &&
+           end != KMR_END_NODE_SHUTDOWN;
 }
 
 static bool ends_qemu(const struct kmr_history_event *event)
@@ -209,6 +227,7 @@ static void on_phase(struct guest *guest, const struct kmr_history_event *event)
     }
 }
 
+/* The owner reports that its guest has stopped making progress, or is "ok". */
 static void on_stall(struct guest *guest, const struct kmr_history_event *event)
 {
     if (!IS(guest->owner, event->node)) {
@@ -225,6 +244,7 @@ static void on_stall(struct guest *guest, const struct kmr_history_event *event)
     }
 }
 
+/* `stop` or `release` ends an outage, and a failed `restore` can begin one. */
 static void on_command(struct guest *guest,
                        const struct kmr_history_event *event)
 {
@@ -289,6 +309,7 @@ static void on_host_gone(struct guest *guest,
                          const struct kmr_history_event *event, bool is_owner)
 {
     const char *other = is_owner ? guest->standby : guest->owner;
+    /* Another node reports "lost". The host itself reports "failed" later. */
     bool observed = IS(event->to, "lost");
     bool ran = runs(guest);
 
@@ -307,6 +328,7 @@ static void on_host_gone(struct guest *guest,
     }
 }
 
+/* Applies an event without a VM, if its host is the owner or the standby. */
 static void on_node_event(struct guest *guest,
                           const struct kmr_history_event *event)
 {
@@ -386,7 +408,10 @@ GPtrArray *kmr_ctl_availability_periods(const GArray *events)
 {
     g_autoptr(GPtrArray) guests = g_ptr_array_new_with_free_func(g_free);
     g_autoptr(GHashTable) names = g_hash_table_new(g_str_hash, g_str_equal);
-    /* Each failure of a host counts after its last sign, which is the key. */
+    /*
+     * A "host failed" is put off until that host's last sign, which is its key
+     * here. One with the key NULL is never applied, because its host runs on.
+     */
     g_autoptr(GHashTable) failures = g_hash_table_new(NULL, NULL);
     struct walk walk = { .periods = g_ptr_array_new_with_free_func(g_free),
                          .guests = guests };

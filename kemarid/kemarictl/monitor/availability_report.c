@@ -11,7 +11,7 @@
 #include "kemarictl/util/timestamp.h"
 
 struct sums {
-    uint64_t us[KMR_PERIOD_STATES];
+    uint64_t us[KMR_PERIOD_STATES]; /* the VM's time in each state */
     unsigned takeovers, outages;
 };
 
@@ -20,6 +20,7 @@ static int compare_names(const void *a, const void *b, void *)
     return strverscmp(a, b);
 }
 
+/* `vms` maps the name of each VM to its struct sums. */
 static void add_periods(GTree *vms, const GArray *events, uint64_t since_us,
                         uint64_t until_us)
 {
@@ -51,11 +52,15 @@ static void add_incidents(GTree *vms, const GArray *events, uint64_t since_us,
         const struct kmr_incident *incident = incidents->pdata[i];
         struct sums *sums = g_tree_lookup(vms, incident->vm);
 
-        if (sums &&
-            (!incident->running || incident->running->time_us >= since_us)) {
-            sums->takeovers +=
-                incident->kind == KMR_INCIDENT_FAILOVER && incident->running;
-            sums->outages += incident->kind == KMR_INCIDENT_OUTAGE;
+        /* `running` is the event with which the guest was back, or NULL. */
+        if (!sums ||
+            (incident->running && incident->running->time_us < since_us)) {
+            continue;
+        }
+        if (incident->kind == KMR_INCIDENT_FAILOVER && incident->running) {
+            sums->takeovers++;
+        } else if (incident->kind == KMR_INCIDENT_OUTAGE) {
+            sums->outages++;
         }
     }
 }
@@ -105,6 +110,7 @@ static gboolean print_row(void *name, void *data, void *width)
         /* Rounding must not make 100% of a VM that was down. */
         printf("%8.4f%%", (double)(int)(availability(sums) * 1e6) / 1e4);
     }
+    /* These are the columns DOWN, HELD and UNPROTECTED. */
     for (int state = KMR_PERIOD_DOWN; state > KMR_PERIOD_PROTECTED; state--) {
         const char *text = kmr_ctl_incident_duration(seconds(sums, state));
 

@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * A heading has the verdict, the VMs, and what it means for their guests. Each
- * condition below it is one line, which only a terminal wraps.
+ * Prints the conditions under headings, which neighbors share if they are
+ * equal:
+ *
+ *     VERDICT   vm0, vm1: the impact on their guests
+ *       [id] the text of a condition, which only a terminal wraps
  */
 #include "kemarictl/monitor/diagnosis_text.h"
 
 #include <stdio.h>
 
-#define NAMES_MAX 6
+#define NAMES_MAX 6 /* VMs that a heading names */
 
 static bool is_equal(const struct kmr_info_unmet *a,
                      const struct kmr_info_unmet *b)
@@ -52,7 +55,7 @@ static char *heading(const struct kmr_info_unmet *unmet,
             add_name(text, &count, pair->name);
         }
     }
-    /* kemarid need not know such a VM. */
+    /* A condition may also name a VM that kemarid does not know. */
     KMR_INFO_EACH(other, diagnosis) {
         if (*other->vm && is_equal(other, unmet) &&
             !KMR_INFO_FIND(pairs, name, other->vm)) {
@@ -76,7 +79,7 @@ void kmr_ctl_diagnosis_text_print(struct kmr_info_unmet **diagnosis,
         char *now;
 
         if (find(diagnosis, unmet) != unmet) {
-            continue;
+            continue; /* An equal condition was printed before. */
         }
         now = heading(unmet, diagnosis, pairs);
         if (g_strcmp0(now, last) != 0) {

@@ -2,7 +2,10 @@
 #ifndef KMR_KEMARICTL_MONITOR_DIAGNOSIS_TEXT_H
 #define KMR_KEMARICTL_MONITOR_DIAGNOSIS_TEXT_H
 
-/* Prints a diagnosis (root_cause.h) for `status` and `overview`. */
+/*
+ * Prints a diagnosis (root_cause.h) for `status` and `overview`. That is a list
+ * of unmet conditions. A pair is the status of one VM, with its own such list.
+ */
 
 #include "common/info.h"
 

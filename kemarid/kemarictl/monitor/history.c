@@ -19,7 +19,11 @@
 #define RECENT_DETAILS 300u
 /* An incident that began this long before a time may have lasted until then. */
 #define LEAD_US (UINT64_C(24) * 3600 * G_USEC_PER_SEC)
-/* This soon after the first event, a handover may look like a failover. */
+/*
+ * If earlier events are left out, a handover may have lost its announcement,
+ * and then looks like a failover. So each VM's first failover is dropped if it
+ * begins this soon after the first event.
+ */
 #define CUT_S 20
 
 void kmr_ctl_history_clear(struct kmr_ctl_history *history)
@@ -37,7 +41,10 @@ static int compare_events(const void *first, const void *second)
     return (a->time_us > b->time_us) - (a->time_us < b->time_us);
 }
 
-/* Takes `page`, and returns the `before_us` of the next one. */
+/*
+ * Takes `page`, and adds its events. Pages go back in time, and each begins
+ * with the `before_us` of the next one, or 0 if it is the last. Returns that.
+ */
 static uint64_t add_page(struct kmr_ctl_history *history, char *page)
 {
     const char *cursor = page, *end = page + strlen(page);
@@ -147,7 +154,10 @@ kmr_err kmr_ctl_history_incidents(struct kmr_ctl_history *history,
                                  since_us - MIN(since_us, LEAD_US), 0));
     }
     if (history->has_more) {
-        cut_s = kmr_ctl_incident_seconds((void *)history->events->data) + CUT_S;
+        auto first =
+            &g_array_index(history->events, struct kmr_history_event, 0);
+
+        cut_s = kmr_ctl_incident_seconds(first) + CUT_S;
     }
     g_autoptr(GPtrArray) all =
         kmr_ctl_incident_group(history->events, kmr_wall_us());
@@ -155,6 +165,7 @@ kmr_err kmr_ctl_history_incidents(struct kmr_ctl_history *history,
 
     for (unsigned i = 0; i < all->len; i++) {
         const struct kmr_incident *incident = all->pdata[i];
+        /* See CUT_S. The insertion succeeds only once for each VM. */
         bool is_cut = incident->start_s < cut_s &&
                       incident->kind == KMR_INCIDENT_FAILOVER &&
                       g_hash_table_add(seen, (void *)(uintptr_t)incident->vm);

@@ -27,7 +27,8 @@ void kmr_ctl_history_clear(struct kmr_ctl_history *history);
 
 /*
  * Adds the newest events since `since_us`, up to `limit`, which may be 0 for
- * all. `vm` may be "".
+ * all. `vm` is "" for all VMs. `classes` has letters for the (l)asting events,
+ * the (d)etails, which expire sooner, and the events of (n)odes.
  */
 kmr_err kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
                              const char *classes, uint64_t since_us,

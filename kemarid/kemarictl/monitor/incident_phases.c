@@ -26,7 +26,7 @@ struct guest {
     const char *symptom;         /* the reason that it gave */
     double lost_s;               /* the time of that loss */
     const char *handover_reason; /* NULL unless a handover is in progress */
-    double handover_s;
+    double handover_s;           /* when that began */
     bool migrates; /* Its last standby was only the target of a migration. */
     bool loss_is_known;            /* The standby has reported its end first. */
     struct kmr_incident *incident; /* most recent incident, or NULL */
@@ -99,7 +99,10 @@ static void on_claimed(struct kmr_incident_log *log, struct guest *guest,
                        const struct kmr_history_event *e)
 {
     struct kmr_incident *incident = find_open(guest, KMR_INCIDENT_FAILOVER);
-    /* The log may lack the end of an earlier link failure. */
+    /*
+     * If the standby had the stream until now, an open loss of the standby is
+     * an earlier link failure, whose end the log lacks.
+     */
     bool had_stream = equals(e->from, "SYNCHRONIZED");
 
     if (!incident && !had_stream) {
@@ -139,6 +142,7 @@ static bool counts_as_protected(const struct guest *guest)
     return !guest->incident || guest->incident->protected_s != 0;
 }
 
+/* Handles the end of the owner's QEMU. */
 static void on_primary_gone(struct kmr_incident_log *log, struct guest *guest,
                             const struct kmr_history_event *e)
 {
@@ -165,12 +169,25 @@ static void on_primary_gone(struct kmr_incident_log *log, struct guest *guest,
     incident->reason = e->reason;
 }
 
+/* Returns true if the node of `e` had the standby that protected the VM. */
+static bool was_protecting(const struct guest *guest,
+                           const struct kmr_history_event *e)
+{
+    return equals(e->from, "SYNCHRONIZED") && counts_as_protected(guest) &&
+           !guest->migrates &&
+           (!guest->standby || equals(guest->standby, e->node));
+}
+
 /* Handles a QEMU that has exited or is being killed. */
 static void on_qemu_gone(struct kmr_incident_log *log, struct guest *guest,
                          const struct kmr_history_event *e)
 {
     struct kmr_incident *incident = guest->incident;
-    /* Other kills only follow a cause that another entry has. */
+    /*
+     * `e` tells the cause if QEMU has exited by itself, or is killed for a
+     * wrong checksum. Any other kill follows from a cause that another event
+     * has.
+     */
     bool has_cause = !equals(e->to, "KILLING") ||
                      strstr(e->reason, KMR_ENGINE_WRONG_CHECKSUM);
 
@@ -182,9 +199,7 @@ static void on_qemu_gone(struct kmr_incident_log *log, struct guest *guest,
         equals(e->from, "SPARE") || g_str_has_prefix(e->from, "STANDBY_")) {
         return; /* The node had neither a primary nor a standby. */
     }
-    if (equals(e->from, "SYNCHRONIZED") && has_cause &&
-        counts_as_protected(guest) && !guest->migrates &&
-        (!guest->standby || equals(guest->standby, e->node))) {
+    if (has_cause && was_protecting(guest, e)) {
         /* The owner's kemarid may be down, and so never report this. */
         begin_incident(log, guest, KMR_INCIDENT_STANDBY_LOSS, e);
         guest->loss_is_known = true;
@@ -291,6 +306,7 @@ static bool follow_start(struct kmr_incident_log *log, struct guest *guest,
     return true;
 }
 
+/* Returns true if the last incident has moved the guest away from `node`. */
 static bool was_replaced(const struct guest *guest, const char *node)
 {
     return guest->incident && guest->incident->new_primary &&
@@ -308,6 +324,7 @@ static void on_holding(struct kmr_incident_log *log, struct guest *guest,
         begin_incident(log, guest, KMR_INCIDENT_SUSPENSION, e);
         return;
     }
+    /* on_qemu_gone() has begun the incident, on the standby's own report. */
     if (guest->loss_is_known && !guest->incident->closed) {
         guest->loss_is_known = false;
         return;

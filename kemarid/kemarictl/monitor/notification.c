@@ -13,17 +13,20 @@
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/util/timestamp.h"
 
-/* A takeover that waits for fencing gets only its own message. */
+/*
+ * A guest that is only held is reported as down after this time. So a takeover
+ * that waits for fencing gets only its own message.
+ */
 #define HELD_MIN_S 30
-/* The report of a takeover may still be on its way. */
+/* A lost guest is reported after this time, as a takeover may yet be logged. */
 #define DOWN_MIN_S 10
 
 #define IS(a, b) (g_strcmp0(a, b) == 0)
 
 struct outbox {
-    GPtrArray *deliveries; /* of struct kmr_history_event */
-    uint64_t since_us;
-    json_t *messages;
+    GPtrArray *deliveries; /* the events `notify` */
+    uint64_t since_us;     /* An earlier event gets no message. */
+    json_t *messages;      /* in the order of their events */
 };
 
 static json_t *new_message(const char *type, const char *severity,
@@ -47,6 +50,9 @@ json_t *kmr_ctl_notification_test(const char *node, uint64_t now_us)
                        "this is a test of notify_command");
 }
 
+/*
+ * Returns true if such a message was sent for an event between the two times.
+ */
 static bool was_delivered(const struct outbox *box, const char *type,
                           const char *vm, uint64_t first_us, uint64_t last_us)
 {
@@ -64,6 +70,7 @@ static bool was_delivered(const struct outbox *box, const char *type,
     return false;
 }
 
+/* Inserts the message for `event`, unless it is too old or was delivered. */
 static void add(struct outbox *box, const char *type, const char *severity,
                 const char *vm, const struct kmr_history_event *event,
                 const char *text)
@@ -169,6 +176,7 @@ static void add_incident(struct outbox *box,
     }
 }
 
+/* Returns true if a guest is held or down, and not yet for HELD_MIN_S. */
 static bool may_become_due(const GArray *events, uint64_t now_us)
 {
     g_autoptr(GPtrArray) periods = kmr_ctl_availability_periods(events);
@@ -193,6 +201,10 @@ json_t *kmr_ctl_notification_list(const GArray *events, uint64_t now_us,
     g_autoptr(GPtrArray) deliveries = g_ptr_array_new();
     struct outbox box = { deliveries, UINT64_MAX, json_array() };
 
+    /*
+     * kemarid records `notify enabled` once a node has a command. Nothing from
+     * before the first such event is sent, and without one nothing at all.
+     */
     for (unsigned i = 0; i < events->len; i++) {
         struct kmr_history_event *event =
             &g_array_index(events, struct kmr_history_event, i);

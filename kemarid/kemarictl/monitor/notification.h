@@ -18,9 +18,9 @@
     (UINT64_C(7) * 24 * 3600 * G_USEC_PER_SEC)
 
 /*
- * Returns a new array of the messages that are due, with the oldest first. Each
- * has the further member "time_us". `ret_pending` is set if one may become due
- * without a new event.
+ * Returns a new array of the messages that are due, with the oldest first.
+ * Besides what notify_command gets, each has its event's "time_us".
+ * `ret_pending` is set if one may become due without a new event.
  */
 json_t *kmr_ctl_notification_list(const GArray *events, uint64_t now_us,
                                   bool *ret_pending);

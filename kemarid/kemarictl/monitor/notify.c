@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Runs notify_command for kemarid (daemon/notify.h), and has the command with
- * which an administrator tries it. A message reaches the command only as JSON
- * on its standard input, so no shell ever sees its text.
+ * kemarid runs `send-notifications` (daemon/notify.h), with the setting
+ * notify_command as its input. It prints "sent" after a delivery and "pending"
+ * if it must run again, or else how the command has failed. With `notify`, an
+ * administrator asks kemarid for a test message.
+ *
+ * A message reaches the command only as JSON on its standard input, so no shell
+ * ever sees its text.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -29,10 +33,13 @@
 struct run {
     char command[KMR_CONFIG_TEXT_MAX];
     unsigned failures;
-    bool ok, timed_out;
+    bool ok, timed_out; /* the result of the last message */
 };
 
-/* Everybody who sees the status sees the first failure, but not its output. */
+/*
+ * Reports the first failure. kemarid shows stdout in the status, which any
+ * reader sees, so the command's own output goes to stderr.
+ */
 static void on_ended(const struct kmr_child_result *result, void *user)
 {
     struct run *run = user;
@@ -69,7 +76,10 @@ static bool deliver(struct run *run, const json_t *message)
     return run->ok;
 }
 
-/* Records a delivery in the history, so that no node repeats it. */
+/*
+ * Delivers `message`, and records that in the history, so that no node repeats
+ * it. A failed delivery only counts in `run`.
+ */
 static kmr_err send_one(struct run *run, json_t *message)
 {
     const char *time_us =
@@ -96,6 +106,7 @@ static kmr_err send_due(struct run *run)
     bool pending;
     size_t i = 0;
 
+    /* The class "l" selects the lasting events, without the details. */
     TRY(kmr_ctl_history_load(
         &history, "", "l",
         now_us - MIN(now_us, KMR_CTL_NOTIFICATION_AGE_MAX_US + LEAD_US), 0));

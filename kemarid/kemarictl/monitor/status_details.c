@@ -36,6 +36,10 @@ static void print_instance(const char *role,
     puts(qemu->outdated ? " (old)" : "");
 }
 
+/*
+ * A spare is a third QEMU, which prepares to become the next standby. Its state
+ * goes below its own line, or gets the label if there is no spare.
+ */
 static void print_spare(const struct kmr_info_pair *pair)
 {
     const struct kmr_info_instance *spare = &pair->spare;
@@ -203,7 +207,10 @@ static void print_checkpoints(const struct kmr_info_pair *pair)
                    pair->checkpoints, pair->lag_ms);
     }
     print_cost(&pair->cost);
-    /* Each checkpoint freezes the guest, and then awaits the standby's ack. */
+    /*
+     * Each checkpoint freezes the guest, and then awaits the standby's ack. The
+     * guest's output is held until then.
+     */
     print_quantiles("freeze", &pair->freeze_us);
     print_quantiles("ack", &pair->ack_us);
     print_quantiles("hold", &pair->stream.hold_us);

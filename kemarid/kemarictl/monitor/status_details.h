@@ -6,7 +6,10 @@
 
 #include "kemarictl/vm/cluster.h"
 
-/* Prints the VM's state in one line, and then its QEMUs, disks and costs. */
+/*
+ * Prints the VM's state in one line, and then its QEMUs, disks and costs.
+ * `pair` is kemarid's status of the VM, in which an absent text is "".
+ */
 void kmr_ctl_status_details_print(const struct kmr_ctl_cluster *cluster,
                                   const struct kmr_info_pair *pair);
 

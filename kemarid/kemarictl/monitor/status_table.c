@@ -23,7 +23,10 @@ static int width_of(const char *text)
     return (int)kmr_ctl_wrap_width(text, strlen(text));
 }
 
-/* A long name would leave no room for the other columns. */
+/*
+ * Returns the domain's name, or the VM's ID if that is shorter. A long name
+ * would leave no room for the other columns.
+ */
 static const char *label_of(const struct kmr_info_pair *pair)
 {
     const char *name = kmr_ctl_domain_name(pair->name);
@@ -49,13 +52,16 @@ static struct row row_of(const struct kmr_ctl_cluster *cluster,
                     ? kmr_ctl_text("%lld ms", pair->lag_ms)
                     : "",
         [SINCE] = kmr_ctl_summary_since(pair),
-        /* What is not OK has more room below the table. */
+        /* A problem gets only its ID here, and its text below the table. */
         [NOTE] = is_ok ? kmr_ctl_summary_note(cluster, pair)
                        : pair->diagnosis[0]->id,
     } };
 }
 
-/* A note that does not fit gets its own line, but its title does not. */
+/*
+ * A note that does not fit goes on a line of its own. The title NOTE is left
+ * out instead. A width of 0 columns is no limit.
+ */
 static void print_row(const int *widths, const struct row *row, bool is_title)
 {
     g_autoptr(GString) line = g_string_new(NULL);
