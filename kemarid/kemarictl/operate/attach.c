@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Attaches a disk or a NIC to a running VM; see hotplug.h. */
+/*
+ * Implements `kemarictl attach`, which adds a disk or a NIC to a running VM.
+ * device_change.h has the common steps, and hotplug.h explains their order.
+ * `change->live` is the running domain, and `change->defined` the one for the
+ * next boot.
+ */
 #include <errno.h>
 #include <stdio.h>
 
@@ -50,7 +55,10 @@ static void complete_nic(xmlNode *nic, const char *uuid, const char *text)
     set_default(nic, "model", "type", "virtio");
 }
 
-/* From sdh on, libvirt would use a second controller, of its default model. */
+/*
+ * Gives the disk its unit on the first controller: 0 for sda, 26 for sdaa. From
+ * sdh on, libvirt would use a second controller, of its default model.
+ */
 static void complete_scsi_disk(xmlNode *disk)
 {
     const char *target = kmr_ctl_device_change_name(disk);
@@ -138,7 +146,7 @@ static kmr_err check_unique(const struct kmr_ctl_domain *domain,
  * The guest may have moved since an attach was interrupted. Unless it had the
  * disk by then, its new node has only the empty image that was made for it.
  */
-static kmr_err check_node(const struct kmr_ctl_device_change *change)
+static kmr_err check_data_node(const struct kmr_ctl_device_change *change)
 {
     struct kmr_ctl_vm *vm = &change->op->vm;
     const char *first = vm->unfinished.node;
@@ -173,7 +181,7 @@ static kmr_err check_device(const struct kmr_ctl_device_change *change,
                             change->vm);
     }
     if (kmr_xml_is(device, "disk")) {
-        TRY(check_node(change));
+        TRY(check_data_node(change));
     }
     TRY(check_unique(change->live, device, change->name));
     TRY(check_unique(change->defined, device, change->name));
@@ -212,7 +220,10 @@ static void on_file_error(const xmlNode *, const char *text, void *errors)
     g_string_append_printf(errors, "\n%s", text);
 }
 
-/* A disk gets the same check of its files as at a boot, on this node. */
+/*
+ * Sets the attachment's device from the XML that kemarid would start. A disk
+ * gets the same check of its files as at a boot, on this node.
+ */
 static kmr_err derive_device(struct attachment *attachment)
 {
     const struct kmr_ctl_device_change *change = &attachment->change;
@@ -296,8 +307,12 @@ static kmr_err check(struct kmr_ctl_operation *op)
     }
     kmr_ctl_plan_summarize(&op->plan, "%s gets the device %s.", change->vm,
                            change->name);
+    /* Copying files to the hosts must not delay other VMs' definitions. */
     op->defines_late = true;
     TRY(derive_device(attachment));
+    /*
+     * Only a writable disk needs images, and a NIC does without offline hosts.
+     */
     change->provision.disk = attachment->writable ? change->name : "";
     change->provision.only_online = kmr_xml_is(device, "interface");
     TRY(reserve(attachment, false));
@@ -332,7 +347,7 @@ static kmr_err forget_target(const struct kmr_ctl_device_change *change)
 }
 
 /* Restores the definition, if libvirt has certainly not attached the device. */
-static kmr_err take_back(struct kmr_ctl_device_change *change, int err)
+static kmr_err restore_definition(struct kmr_ctl_device_change *change, int err)
 {
     struct kmr_ctl_operation *op = change->op;
 
@@ -348,6 +363,7 @@ static kmr_err take_back(struct kmr_ctl_device_change *change, int err)
         "%s is not attached, and the definition is unchanged: ", change->name);
 }
 
+/* Gives a NIC its alias, or readies the running QEMU for a disk. */
 static kmr_err prepare_guest(const struct attachment *attachment)
 {
     const struct kmr_ctl_device_change *change = &attachment->change;
@@ -385,15 +401,18 @@ static kmr_err plug(struct attachment *attachment)
     int err = prepare_guest(attachment);
 
     if (err) {
-        return take_back(change, err);
+        return restore_definition(change, err);
     }
     err = kmr_ctl_device_change_apply(change, "attach-device",
                                       attachment->device);
     if (attachment->writable) {
         QUIETLY(kmr_ctl_hotplug_allow_disks(change, false));
     }
-    /* After a timeout, libvirt may still attach the device. */
-    return err > 0 ? take_back(change, err) : err;
+    /*
+     * A positive error is virsh's exit status, so libvirt has refused. After a
+     * timeout, it may still attach the device.
+     */
+    return err > 0 ? restore_definition(change, err) : err;
 }
 
 static kmr_err attach(struct attachment *attachment)
@@ -410,6 +429,10 @@ static kmr_err attach(struct attachment *attachment)
     if (warning) {
         puts(warning);
     }
+    /*
+     * Pinning the addresses replaces `defined`. If the guest had the device
+     * already, plug() has not stored the definition.
+     */
     if (change->done || change->defined != unpinned) {
         TRY(kmr_ctl_device_change_store(change));
     }

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Implements `console`. A connection to a dead host hangs for minutes, so the
- * command follows kemarid's status, and connects to each new primary at once.
+ * Implements `kemarictl console`, which relays the terminal to a session of
+ * `virsh console` (console_session.h). A connection to a dead host hangs for
+ * minutes, so the command polls kemarid's status, and opens a session to each
+ * new primary at once.
  */
 #include <errno.h>
 #include <poll.h>
@@ -36,20 +38,22 @@
 
 struct console {
     const char *vm;
-    char *domain; /* its UUID, or else its name */
-    bool force;   /* for the first session */
-    bool on_terminal, input_ended, done;
-    GByteArray *input; /* what the session has yet to take */
+    char *domain;                  /* its UUID, or else its name */
+    bool force;                    /* for the first session */
+    bool on_terminal, input_ended; /* These describe stdin. */
+    bool done;                     /* The command ends. */
+    GByteArray *input;             /* what the session has yet to take */
 
     /* These describe the present or the last session. */
     struct kmr_ctl_console_session session;
-    char instance[KMR_UUID_MAX], node[KMR_NODE_MAX];
+    char instance[KMR_UUID_MAX], node[KMR_NODE_MAX]; /* of its QEMU */
     char *uri;
     uint64_t opened_ms;
     uint64_t settled_ms; /* when its end counts as a failure */
-    char *messages;
-    bool connected, may_reopen;
-    bool waiting; /* The user knows that there is no guest. */
+    char *messages;      /* virsh's errors, once it has ended */
+    bool connected;      /* virsh had reached libvirt. */
+    bool may_reopen;     /* It had worked, so its end is no failure. */
+    bool waiting;        /* The user knows that there is no guest. */
 };
 
 static bool write_all(int fd, const char *data, size_t size)
@@ -105,7 +109,7 @@ static void close_session(struct console *console)
     g_clear_pointer(&console->messages, g_free);
     console->connected =
         kmr_ctl_console_session_close(&console->session, &console->messages);
-    /* libvirtd may have been restarted. */
+    /* A session that has lasted may have ended with a restart of libvirtd. */
     console->may_reopen =
         console->connected && now_ms > console->opened_ms + SETTLE_MS;
     console->settled_ms = now_ms + SETTLE_MS;
@@ -160,7 +164,12 @@ static kmr_err explain_failure(const struct console *console, const char *local)
         node);
 }
 
-/* Without a reply of kemarid, an open session goes on. */
+/*
+ * Reads the status, and opens a session if the guest has a new QEMU. An open
+ * session otherwise goes on, even without a reply of kemarid. One that has
+ * ended is reopened or reported, once the guest is known to run on in the same
+ * QEMU.
+ */
 static kmr_err follow(struct console *console)
 {
     json_auto_t *reply = NULL;

@@ -16,7 +16,10 @@
 
 #include "kemarictl/util/error.h"
 
-/* virsh has one exit status for all errors. It logs this after connecting. */
+/*
+ * virsh has one exit status for all errors. So it is told to print this mark
+ * once it has connected, which tells a failed connection from a failed console.
+ */
 #define MARK "kemarictl-connected"
 #define LOG_MAX 2048
 
@@ -25,6 +28,7 @@ static G_GNUC_NORETURN void run_virsh(int log, const char *uri,
 {
     sigset_t none;
 
+    /* virsh must die of SIGHUP when the master closes, whatever it inherits. */
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
     signal(SIGHUP, SIG_DFL);

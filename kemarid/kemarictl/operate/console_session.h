@@ -15,7 +15,7 @@
 struct kmr_ctl_console_session {
     pid_t pid; /* 0 unless the session is open */
     int pty;   /* the master, which does not block */
-    int log;   /* private */
+    int log;   /* private: a memfd with virsh's stderr */
 };
 
 /*
@@ -26,7 +26,10 @@ kmr_err kmr_ctl_console_session_open(struct kmr_ctl_console_session *session,
                                      const char *uri, const char *domain,
                                      bool force);
 
-/* Returns true once virsh passes its input on. It discards any earlier one. */
+/*
+ * Returns true once virsh has made its terminal raw, and so passes its input
+ * on. It discards any earlier input.
+ */
 bool kmr_ctl_console_session_is_ready(
     const struct kmr_ctl_console_session *session);
 

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Detaches a disk or a NIC from a running VM; see hotplug.h. */
+/*
+ * Implements `kemarictl detach`, which removes a disk or a NIC from a running
+ * VM. device_change.h has the common steps, and hotplug.h explains their order.
+ */
 #include <errno.h>
 #include <stdio.h>
 
@@ -10,8 +13,9 @@
 #define UNPLUG_TIMEOUT_MS 30000
 
 /*
- * A reservation needs a disk. A replica without one counts as empty, so its
- * UEFI variables could be overwritten.
+ * Refuses to detach the last writable disk, unless the disks are just shared. A
+ * reservation needs a disk. A replica without one counts as empty, so its UEFI
+ * variables could be overwritten.
  */
 static kmr_err check_other_disk(const struct kmr_ctl_device_change *change,
                                 const xmlNode *device)
@@ -77,7 +81,11 @@ static kmr_err unplug(struct kmr_ctl_device_change *change, xmlNode *device)
     printf("Waiting for the guest to release %s\n", change->name);
     int err = kmr_ctl_device_change_apply(change, "detach-device", device);
 
-    /* Unless libvirt has refused, the guest may release it at any time. */
+    /*
+     * A positive error is virsh's exit status, so libvirt has refused.
+     * Otherwise the guest may release the device at any time, and a failure
+     * must keep the operation's record.
+     */
     change->op->unfinished |= err <= 0;
     TRY(err);
     while (kmr_ctl_wait_next(&wait)) {
@@ -96,7 +104,10 @@ static kmr_err detach(struct kmr_ctl_device_change *change)
 {
     xmlNode *live = kmr_ctl_device_change_find(change->live, change->name);
 
-    /* Even if the guest lacks the disk, the standby's replica may list it. */
+    /*
+     * The protection is suspended even if the guest lacks the disk, because the
+     * standby's replica may still list it.
+     */
     TRY(kmr_ctl_device_change_suspend(change));
     int err = live ? unplug(change, live) : 0;
 

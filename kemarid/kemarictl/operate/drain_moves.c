@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Requests and follows the moves of a drain (vm/move.h). See drain.h. */
+/*
+ * Requests and follows the moves of a drain (vm/move.h). See drain.h.
+ *
+ * kemarid moves a VM by way of a spare: a third QEMU that is synchronized
+ * before it replaces the one on the node, so that the guest stays protected.
+ */
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -11,7 +16,7 @@
 #include "kemarictl/vm/drained.h"
 #include "kemarictl/vm/move.h"
 
-#define STALL_MS 300000u
+#define STALL_MS 300000u /* The drain fails after this time without progress. */
 #define OBSTACLE_MS 5000u /* A shorter one, as from a restart, is ignored. */
 
 /* A VM that has yet to leave the node. */
@@ -74,8 +79,8 @@ static void keep_moving(void *data)
 }
 
 /* Prints the progress, and returns false once the move has ended. */
-static bool goes_on(const struct kmr_info_pair *pair, const char *node,
-                    struct move *move)
+static bool report_progress(const struct kmr_info_pair *pair, const char *node,
+                            struct move *move)
 {
     if (kmr_ctl_pair_status_is(pair, "stopped")) {
         printf("%s has stopped\n", pair->name);
@@ -104,7 +109,11 @@ static bool is_stuck(const struct kmr_info_pair *pair, struct move *move)
            kmr_now_ms() >= move->unhindered_ms + OBSTACLE_MS;
 }
 
-/* Keeps the VM in `moves` until it is protected elsewhere, or is given up. */
+/*
+ * Keeps the VM in `moves` until it is protected elsewhere, or has stopped. If
+ * its spare is stuck, it asks for the consent to move the VM without one, and
+ * does not wait for that VM any longer.
+ */
 static kmr_err follow(struct kmr_ctl_operation *op,
                       const struct kmr_info_pair *pair, GHashTable *moves,
                       struct kmr_ctl_wait *wait)
@@ -113,6 +122,7 @@ static kmr_err follow(struct kmr_ctl_operation *op,
     struct move *move = g_hash_table_lookup(moves, pair->name);
 
     if (!move) {
+        /* A RISK in the plan says that the VM leaves without a spare. */
         if (!kmr_ctl_drain_uses(pair, drain->node) ||
             kmr_ctl_plan_find(&op->plan, KMR_CTL_RISK, pair->name)) {
             return 0;
@@ -120,7 +130,7 @@ static kmr_err follow(struct kmr_ctl_operation *op,
         move = g_new0(struct move, 1);
         g_hash_table_insert(moves, g_strdup(pair->name), move);
     }
-    if (goes_on(pair, drain->node, move)) {
+    if (report_progress(pair, drain->node, move)) {
         KMR_CTL_PLAN_AUTO struct kmr_ctl_plan risk = {};
 
         if (!is_stuck(pair, move)) {
@@ -134,7 +144,7 @@ static kmr_err follow(struct kmr_ctl_operation *op,
     return 0;
 }
 
-/* The one line of progress is the first VM's. */
+/* A terminal has one line of progress, which the first copying VM gets. */
 static void show_copy(const struct kmr_info_status *status, GHashTable *moves)
 {
     KMR_INFO_EACH(pair, status->pairs) {
@@ -159,6 +169,9 @@ kmr_err kmr_ctl_drain_move_vms(struct kmr_ctl_operation *op)
         KMR_CTL_SCRATCH_SCOPE;
 
         QUIETLY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_STATUS));
+        /*
+         * Only a quorate and settled status proves that no VM needs the node.
+         */
         bool is_certain = cluster->status->quorate;
 
         KMR_INFO_EACH(pair, cluster->status->pairs) {

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Decides whether a node can be drained, and at what risk. The guard judges the
- * standbys that the guests move to, and the other resources. See drain.h.
+ * Decides whether a node can be drained, and at what risk. The guard (judge.h)
+ * checks the standbys that the guests move to, and the other resources. See
+ * drain.h.
+ *
+ * A VM stays protected during its move only if it can have a spare, a third
+ * QEMU that becomes its next standby. `spare_plan` is kemarid's forecast for
+ * that, with the obstacles of core/spare_state.h.
  */
 #include <errno.h>
 
@@ -106,11 +111,13 @@ static void add_risk(struct kmr_ctl_plan *plan, const char *node,
                      node, node, KMR_CTL_DRAIN_ACCEPT));
 }
 
-static bool has_obstacle(const struct kmr_info_pair *pair, const char *obstacle)
+static bool has_spare_obstacle(const struct kmr_info_pair *pair,
+                               const char *obstacle)
 {
     return g_str_equal(pair->spare_plan.obstacle, obstacle);
 }
 
+/* `gap_ms` is the expected time without a standby, or 0 if it is unknown. */
 static const char *describe_gap(long long gap_ms)
 {
     long long gap_s = (gap_ms + 999) / 1000;
@@ -127,7 +134,8 @@ void kmr_ctl_drain_plan_exposure(const struct kmr_info_pair *pair,
 {
     const char *span = describe_gap(pair->spare_plan.gap_ms);
 
-    if (has_obstacle(pair, "no-node") || has_obstacle(pair, "failed")) {
+    if (has_spare_obstacle(pair, "no-node") ||
+        has_spare_obstacle(pair, "failed")) {
         span = kmr_ctl_text(
             "until %s is back or another node can take it, and then %s", node,
             span);
@@ -137,6 +145,7 @@ void kmr_ctl_drain_plan_exposure(const struct kmr_info_pair *pair,
                           pair->spare_plan.reason));
 }
 
+/* Returns true if the VM is stopped, and only `node` could boot it. */
 static bool is_stranded(const struct kmr_info_pair *pair, const char *node)
 {
     const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
@@ -151,7 +160,7 @@ static bool is_stranded(const struct kmr_info_pair *pair, const char *node)
     return !*pair->primary.node && kmr_info_contains(disks->current, node);
 }
 
-static bool says(const struct kmr_ctl_plan *plan, const char *text)
+static bool has_line(const struct kmr_ctl_plan *plan, const char *text)
 {
     KMR_INFO_EACH(effect, plan->effects) {
         if (g_strcmp0(effect->text, text) == 0) {
@@ -173,8 +182,12 @@ void kmr_ctl_drain_plan_stranded(const struct kmr_info_status *status,
             "%s; kemarictl protect %s",
             pair->name, node, pair->name, pair->name);
 
-        /* The risk names no VM, so one that boots meanwhile gets a spare. */
-        if (is_stranded(pair, node) && !says(accepted, text)) {
+        /*
+         * A risk with the VM's name would let it move without a spare
+         * (drain.h), if it boots meanwhile. So this one is recognized by its
+         * text.
+         */
+        if (is_stranded(pair, node) && !has_line(accepted, text)) {
             add_risk(plan, node, NULL, text);
         }
     }
@@ -199,8 +212,8 @@ void kmr_ctl_drain_plan(const struct kmr_ctl_cluster *cluster, const char *node,
             kmr_ctl_plan_note(plan, "%s needs a new standby", vm);
         }
         if (kmr_ctl_drain_uses(pair, node) &&
-            (has_obstacle(pair, "no-node") ||
-             has_obstacle(pair, "unsupported"))) {
+            (has_spare_obstacle(pair, "no-node") ||
+             has_spare_obstacle(pair, "unsupported"))) {
             kmr_ctl_drain_plan_exposure(pair, node, plan);
         }
     }

@@ -29,11 +29,14 @@
 
 struct task {
     const struct move_disk_request *request;
-    const char *old, *new;                    /* paths */
-    int directory;                            /* of the new path */
-    const char *name, *empty, *back, *undone; /* entries of that directory */
+    const char *old, *new; /* paths */
+    int directory;      /* of the new path, which has the next four entries */
+    const char *name;   /* the new path itself: the link, or the new image */
+    const char *empty;  /* the image that will replace the link */
+    const char *back;   /* the way back */
+    const char *undone; /* the new image, if an undo has kept it */
     struct kmr_ctl_vm *vm;
-    const char *out;
+    const char *out; /* for the reply, or NULL */
 };
 
 static bool has_entry(const struct task *task, const char *name)
@@ -103,20 +106,23 @@ static kmr_err await_stale(struct kmr_ctl_vm *vm)
                         vm->name);
 }
 
-/* kemarid may still watch the previous path. */
-static kmr_err inspect(struct kmr_ctl_vm *vm)
+/* Has kemarid inspect the images again, as it may still watch the old path. */
+static kmr_err reinspect_replica(struct kmr_ctl_vm *vm)
 {
     QUIETLY(kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name),
                                 INSPECT_TIMEOUT_MS, NULL));
     return kmr_ctl_vm_refresh(vm);
 }
 
-/* kemarid takes an open image that has left its path for damaged. */
+/*
+ * Returns true if a QEMU may have the image open by the new path. The link must
+ * then stay: kemarid takes an open image that has left its path for damaged.
+ */
 static bool needs_link(struct task *task)
 {
     struct kmr_ctl_domain *live = NULL;
 
-    if (QUIETLY(inspect(task->vm)) != 0) {
+    if (QUIETLY(reinspect_replica(task->vm)) != 0) {
         return true;
     }
     if (!own_replica(task->vm).open) {
@@ -196,7 +202,10 @@ static kmr_err replace(struct task *task)
     struct stat image;
 
     TRY(await_stale(task->vm));
-    /* kemarid forgets the old image's stamp, so the way back gets its mtime. */
+    /*
+     * kemarid forgets the old image's stamp, by which it notices a change. So
+     * the way back stores the image's mtime, for old_is_unchanged().
+     */
     if (fstatat(directory, task->back, &image, 0) == 0) {
         utimensat(directory, task->back,
                   (struct timespec[]){ image.st_atim, image.st_mtim },
@@ -206,7 +215,7 @@ static kmr_err replace(struct task *task)
     int err =
         commit(task, renameat(directory, task->empty, directory, task->name));
 
-    QUIETLY(inspect(task->vm));
+    QUIETLY(reinspect_replica(task->vm));
     return err;
 }
 
@@ -267,9 +276,12 @@ static kmr_err revert(struct task *task)
     TRY(commit(task,
                linkat(directory, task->back, directory, task->empty, 0) ||
                    renameat(directory, task->empty, directory, task->name)));
-    TRY(inspect(vm));
+    TRY(reinspect_replica(vm));
 
-    /* The move has found that image stale. One that has changed is kept. */
+    /*
+     * The old image was stale when replace() gave it up, so a resync may
+     * overwrite it. If it has changed since, it is kept for the administrator.
+     */
     struct kmr_ctl_replica own = own_replica(vm);
 
     if (own.intact || own.empty || !old_is_unchanged(task)) {

@@ -4,12 +4,14 @@
 
 #include "kemarictl/vm/task.h"
 
-/* This follows the new path, in the name of the image that awaits that path. */
+/* The empty image waits under the new path with this suffix. */
 #define KMR_CTL_MOVE_DISK_EMPTY ".kemari-move"
 
 /*
  * This task is one host's `step` of `kemarictl move-disk`, for the `vm` whose
- * image moves from `old` to `new`. Some steps get a path in `out`.
+ * image moves from `old` to `new`. At first, `new` is a symbolic link to `old`.
+ * An empty image then replaces that link, and a resync fills it. Some steps get
+ * a path in `out`.
  *
  *   check    The new path is unused, or has the link of an interrupted run.
  *   unlink   Likewise, and deletes that link unless a QEMU needs it.

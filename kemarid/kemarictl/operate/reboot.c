@@ -18,7 +18,7 @@
 #include "kemarictl/vm/uptime.h"
 
 struct reboot {
-    unsigned shutdown_s;
+    unsigned shutdown_s;         /* the guest's time to shut down */
     char instance[KMR_UUID_MAX]; /* the QEMU that has the old guest */
     char *domain;                /* virsh's option for that QEMU, or NULL */
 };
@@ -60,8 +60,10 @@ static kmr_err check(struct kmr_ctl_operation *op)
 }
 
 /*
- * At first, libvirt prefers the guest agent to the power button. The domain is
- * addressed by its number, so that a late request cannot reach the new guest.
+ * Asks the guest to shut down. The first request leaves the means to libvirt,
+ * which prefers the guest agent, and later ones press the power button. The
+ * domain is addressed by its number, so that a late request cannot reach the
+ * new guest.
  */
 static kmr_err ask_guest(struct reboot *reboot, const struct kmr_ctl_vm *vm)
 {
@@ -79,7 +81,10 @@ static kmr_err ask_guest(struct reboot *reboot, const struct kmr_ctl_vm *vm)
                                 NULL, NULL);
 }
 
-/* Follows the guest to another QEMU. Returns -ESRCH if it has ended instead. */
+/*
+ * Follows the guest to another QEMU, as after a failover. Returns -ESRCH if it
+ * has ended instead, which `guests` (uptime.h) reveals.
+ */
 static kmr_err follow(struct reboot *reboot, const struct kmr_ctl_vm *vm,
                       json_t *guests)
 {
@@ -118,7 +123,10 @@ static kmr_err shut_down(struct reboot *reboot, struct kmr_ctl_vm *vm,
             due_ms = kmr_now_ms() + KMR_POWER_BUTTON_RETRY_MS;
         } else if (failure && is_running(vm) &&
                    kmr_now_ms() + KMR_POWER_BUTTON_RETRY_MS / 2 >= due_ms) {
-            /* The request also fails if the guest has just powered off. */
+            /*
+             * The request also fails if the guest has just powered off. So the
+             * failure is shown only if the guest runs on for half an interval.
+             */
             kmr_ctl_wait_progress(&wait, "  %s", failure);
         }
     }
@@ -135,6 +143,7 @@ static kmr_err await_boot(struct kmr_ctl_vm *vm, const char *old)
         .timeout_ms = kmr_ctl_boot_time_ms(vm->cluster.config, vm->name)
     };
 
+    /* The definition may have more memory now, and need longer to boot. */
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_boot_time_allow, vm->name,
                                NULL, false));
     while (kmr_ctl_wait_next(&wait)) {
@@ -175,7 +184,9 @@ static kmr_err run(struct kmr_ctl_operation *op)
     printf("%s: booting\n", vm->name);
     int err = await_boot(vm, reboot->instance);
 
-    /* The request is still there if the guest has ended in another way. */
+    /*
+     * Deletes the request, which is left if the guest has ended in another way.
+     */
     kmr_ctl_on_poweroff_take_reboot(&vm->cluster, vm->name);
     TRY(err);
     printf("%s runs on %s\n", vm->name, vm->primary);

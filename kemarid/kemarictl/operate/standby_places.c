@@ -1,5 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Tries each handover and drain in advance. See standby_places.h. */
+/*
+ * Finds the misplaced standbys for `kemarictl rebalance`. See standby_places.h.
+ *
+ * Each handover and drain of a colocated guest is put to Pacemaker's scheduler,
+ * through the guard's evidence (evidence.h). That lists the upsets: resources
+ * that would stop or move, each with the node on which a standby would save it.
+ */
 #include "kemarictl/operate/standby_places.h"
 
 #include <errno.h>
@@ -9,6 +15,7 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/task.h"
 
+/* Returns true if a colocation of a promoted role names the VM's resource. */
 static bool is_colocated(const xmlNode *config,
                          const struct kmr_info_pair *pair)
 {
@@ -20,7 +27,10 @@ static bool is_colocated(const xmlNode *config,
         kmr_ctl_pair_status_resource(pair));
 }
 
-/* Adds the moves that prepare for `effect`, and makes them in `cluster`. */
+/*
+ * Adds the moves of standbys that `effect` needs. It also enters them in the
+ * status in `cluster`, so that the next simulation builds on them.
+ */
 static kmr_err prepare_for(struct kmr_ctl_cluster *cluster,
                            struct kmr_ctl_effect effect,
                            struct kmr_ctl_standby_places *places)
@@ -64,9 +74,10 @@ kmr_err kmr_ctl_standby_places_find(const struct kmr_ctl_cluster *cluster,
     const struct kmr_ctl_effect nothing = { .kind = KMR_CTL_NOTE };
 
     TRY(kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_CIB));
-    /* The supposed moves change the status, so that is not shared. */
+    /* The simulated moves change the status, so `supposed` loads its own. */
     kmr_ctl_cluster_share(&supposed, cluster);
     TRY(kmr_ctl_cluster_load(&supposed, KMR_CTL_CLUSTER_STATUS));
+    /* A standby may be misplaced even if nothing else changes. */
     TRY(prepare_for(&supposed, nothing, &places));
     KMR_INFO_EACH(pair, supposed.status->pairs) {
         const struct kmr_ctl_effect drain = { .kind = KMR_CTL_DRAIN,
