@@ -23,13 +23,17 @@ static bool resembles(const char *typed, const char *name)
     if (!*typed || !*name) {
         return same > 2;
     }
+    /* A letter is extra, missing or wrong, or two are swapped. */
     return g_str_equal(typed + 1, name) || g_str_equal(typed, name + 1) ||
            g_str_equal(typed + 1, name + 1) ||
            (typed[0] == name[1] && typed[1] == name[0] &&
             g_str_equal(typed + 2, name + 2));
 }
 
-/* A looser match would suggest `restore` for "restart". */
+/*
+ * Reports the usage error, and suggests a command that resembles `name`. A
+ * looser match would suggest `restore` for "restart".
+ */
 static int unknown_command(const char *name)
 {
     for (const GList *link = kmr_ctl_command_list(); link; link = link->next) {
@@ -70,7 +74,10 @@ static int add_name(struct kmr_ctl_args *args, GString *name, const char *word)
 
 /* ---- Operands and options ---- */
 
-/* Gets the least and the greatest number of operands. */
+/*
+ * Gets the least and the greatest number of operands from the synopsis. There,
+ * "[WORD]" and "WORD|--flag" are optional, and "..." repeats.
+ */
 static void count_operands(const struct kmr_ctl_command *command, int *ret_min,
                            int *ret_max)
 {
@@ -109,7 +116,10 @@ static bool lacks_value(const struct kmr_ctl_command *command, const char *arg)
     return !strchr(arg, '=') && find_option(command, kmr_ctl_text("%s=", arg));
 }
 
-/* The commands know a VM only by its ID, which lasts until the exit. */
+/*
+ * Turns the next operand into the VM's ID (vm_id.h), if the synopsis has a VM
+ * or a DOMAIN in its place. The commands know a VM only by that ID.
+ */
 static const char *convert_operand(const struct kmr_ctl_args *args,
                                    const char *arg)
 {
@@ -188,6 +198,7 @@ static int validate(struct kmr_ctl_args *args)
     int min, max;
 
     count_operands(command, &min, &max);
+    /* With "VM|--all", the flag takes the place of an operand. */
     if (command->selects &&
         args->operand_count + kmr_ctl_command_flag(args, "--all") != max) {
         return kmr_ctl_command_usage_error(command,

@@ -48,12 +48,16 @@ kmr_err kmr_ctl_effect_begin(unsigned kinds, const char *subject);
 /* Does the same for a step that only prepares for the effect, or renews it. */
 kmr_err kmr_ctl_effect_prepare(unsigned kinds, const char *subject);
 
-/* Begins all that differs between two <configuration> elements. */
+/*
+ * Call this before a commit to the CIB. It does kmr_ctl_effect_begin() for each
+ * effect that the difference between the two <configuration> elements implies.
+ */
 kmr_err kmr_ctl_effect_begin_commit(const xmlNode *old, const xmlNode *new);
 
 /* Call this once that commit has succeeded. */
 void kmr_ctl_effect_end_commit(void);
 
+/* The runner's implementation of the four functions above. */
 struct kmr_ctl_effect_gate {
     kmr_err (*begin)(unsigned kinds, const char *subject);
     kmr_err (*prepare)(unsigned kinds, const char *subject);

@@ -17,12 +17,13 @@
 #define RATE_MIN_MS 1000u
 
 struct sample {
-    uint64_t ms, done;
+    uint64_t ms, done; /* a time, and the bytes or percent done by then */
 };
 
 static struct work {
     char *label;
-    struct sample older, newer, last;
+    struct sample older, newer; /* the beginnings of the last two windows */
+    struct sample last;
     uint64_t due_ms;      /* of the next line */
     uint64_t interval_ms; /* between the lines in a pipe */
 } work;
@@ -77,6 +78,9 @@ static void append_bytes(GString *line, double bytes)
     g_string_append_printf(line, "%.1f %s", bytes, units[unit]);
 }
 
+/*
+ * Adds the time that is left, prints the line, and sets when the next is due.
+ */
 static void show(GString *line, double left_s)
 {
     if (left_s > 2 * 3600) {

@@ -48,6 +48,7 @@ static const struct {
     { "streams", "" },
 };
 
+/* Returns true if `args` has only these `options`, and no operand but a VM. */
 static bool has_only(const struct kmr_ctl_args *args, const char *options)
 {
     g_auto(GStrv) allowed = g_strsplit(options, " ", -1);
@@ -130,10 +131,15 @@ static int exchange(const GString *request, GString *reply)
     /* The reply is read at once, so that a pager does not hold the child. */
     set_timeout(fd, SO_RCVTIMEO, KMR_READERS_TIMEOUT_MS / 1000);
     read_all(fd, SIZE_MAX, reply);
+    /* A complete reply has the NUL and the exit status after the output. */
     return reply->len >= strlen(reply->str) + 2 ? 0 : -ETIMEDOUT;
 }
 
-/* Like kmr_ctl_reading_forward(). `ret_failed` tells of an error message. */
+/*
+ * Forwards the command once, and prints `heading` before its output. Returns
+ * like kmr_ctl_reading_forward(). `ret_failed` is set after an error message,
+ * but not for a mere exit status, with which `status` reports a VM's state.
+ */
 static int forward(const char *command, const struct kmr_ctl_args *args,
                    const char *heading, bool *ret_failed)
 {
@@ -170,7 +176,9 @@ static int forward(const char *command, const struct kmr_ctl_args *args,
 
 int kmr_ctl_reading_forward(const struct kmr_ctl_args *args)
 {
-    /* A reader repeats `watch` itself, because the children are few. */
+    /*
+     * `watch` is repeated here, because kemarid serves few readers at a time.
+     */
     bool repeats = strcmp(args->command->name, "watch") == 0, failed;
     const char *command = repeats ? "status" : args->command->name;
     const char *heading = repeats && isatty(STDOUT_FILENO) ? CLEAR_SCREEN : "";
@@ -232,6 +240,10 @@ static int run_request(void)
                                     run_reading);
 }
 
+/*
+ * The standard input is the reader's connection, and becomes stdout, too.
+ * stderr is collected in a memfd, because it is sent last.
+ */
 static int serve_main(const struct kmr_ctl_args *)
 {
     KMR_CTL_FD_AUTO int errors = memfd_create("stderr", MFD_CLOEXEC);

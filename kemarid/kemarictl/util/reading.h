@@ -3,11 +3,15 @@
 #define KMR_KEMARICTL_UTIL_READING_H
 
 /*
- * Both ends of a reader's connection (common/readers.h).
+ * A reader is a user in the group kemari-readers (common/readers.h). Its
+ * kemarictl sends a command that only reads to kemarid's socket. kemarid passes
+ * the connection to `kemarictl serve-reader`, which runs the command as root.
+ * This module has both ends.
  *
  * The request is a list of NUL-terminated words: the width of the reader's
  * terminal, and the arguments. The reply is one byte of greeting, the standard
- * output, a NUL, the exit status as one byte, and the standard error.
+ * output, a NUL, and the trailer: the exit status as one byte, and the standard
+ * error.
  */
 
 #include "kemarictl/util/command.h"

@@ -21,7 +21,7 @@
 #define ELLIPSIS "..."
 
 static FILE *screen; /* the real stdout, if it is a terminal with a cursor */
-static bool transient_shown;
+static bool transient_shown; /* It has a line of kmr_ctl_terminal_show(). */
 
 static size_t columns_of(int fd)
 {

@@ -32,6 +32,7 @@ size_t kmr_ctl_wrap_width(const char *text, size_t bytes)
         gunichar c = g_utf8_get_char_validated(text, end - text);
 
         if (c == '\033' && end - text > 1 && text[1] == '[') {
+            /* An escape sequence, as for a color, takes no room. */
             text += 2 + strspn(text + 2, "0123456789;") + 1;
         } else if (!g_unichar_validate(c)) {
             width++;
@@ -59,7 +60,10 @@ static const char *skip_argument(const char *at)
     return at;
 }
 
-/* A command lasts until the sentence goes on. */
+/*
+ * Returns the end of a command. The sentence goes on after a semicolon, a comma
+ * or a backquote, and at two spaces or a parenthesis.
+ */
 static const char *skip_command(const char *at)
 {
     at = skip_argument(at);
@@ -104,6 +108,7 @@ static void append_command(struct page *page, const char *at, const char *end)
     append(page, at, next);
     for (at = next; at < end; at = next) {
         next = skip_argument(at + 1);
+        /* Unless the whole rest fits, a word must leave room for the mark. */
         if (page->column + width_of(at, end) > page->columns &&
             page->column + width_of(at, next) + strlen(CONTINUED) >
                 page->columns) {
@@ -140,7 +145,10 @@ static size_t widest_word(const char *line, size_t columns)
     return widest;
 }
 
-/* The text hangs below its last column, unless a word would not fit there. */
+/*
+ * Returns the indent of the continuations of `line`, as wrap.h describes it. It
+ * is smaller if the widest word would not fit there.
+ */
 static size_t find_hang(const char *line, size_t columns)
 {
     const char *at = line + strspn(line, " ");
@@ -170,6 +178,9 @@ static void append_line(struct page *page, const char *line)
         const char *word = gap + strspn(gap, " ");
 
         end = skip_unit(line, word);
+        /*
+         * A word that begins before the indent would gain nothing by a break.
+         */
         if (page->column + width_of(gap, end) <= page->columns ||
             page->column + width_of(gap, word) <= page->hang) {
             append(page, gap, word);

@@ -10,8 +10,8 @@
  * Returns a copy of `text`, to g_free(), whose lines have at most `columns`
  * columns. 0 is no limit. A word is never split, so a long path may exceed it.
  *
- * The rest of a line continues below its last column (the text after two
- * spaces) that begins in the left half, or else two spaces further in.
+ * Two spaces separate the cells of a table. The rest of a line continues below
+ * its last cell that begins in the left half, or else two spaces further in.
  *
  * A shell command stays copyable. It moves to the next line as a whole, and if
  * it is too long for that, its lines end with a backslash.
