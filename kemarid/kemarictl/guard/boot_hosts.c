@@ -14,6 +14,10 @@
 
 /* ---- The files ---- */
 
+/*
+ * A host replies with those of the `paths` that it does not have. Its `lacks`
+ * describe the other missing references of the domain `xml`, such as a bridge.
+ */
 #define FILES_REQUEST(X, OPTIONAL) \
     X(paths, TEXTS)                \
     X(xml, TEXT)
@@ -40,7 +44,10 @@ static kmr_err missing_files_run(const struct missing_files_request *request,
     return 0;
 }
 
-/* Lists the images without which libvirt does not start the domain. */
+/*
+ * Lists the files without which libvirt does not start the domain. Without
+ * `has_data`, the plan itself provides the writable images.
+ */
 static const char **list_files(const struct kmr_ctl_domain *domain,
                                bool has_data)
 {
@@ -75,7 +82,10 @@ static const char *describe_lack(const char *vm,
     return kmr_info_count(missing->lacks) > 0 ? missing->lacks[0] : NULL;
 }
 
-/* A node that does not answer gets the benefit of the doubt. */
+/*
+ * Sets the obstacle of each host that lacks a file, among those that have none
+ * so far. A node that does not answer gets the benefit of the doubt.
+ */
 static void ask_for_files(const struct kmr_info_status *status,
                           struct kmr_ctl_boot *boot)
 {
@@ -165,6 +175,7 @@ static const char *only_node(const struct kmr_ctl_effect *effect,
     /* What one node writes to shared disks, each one can boot. */
     bool is_shared = pair->present && !pair->replicated_disks.present;
 
+    /* A live guest stays where it is, even with such disks. */
     return is_shared && !effect->live ? NULL : effect->node;
 }
 
@@ -177,7 +188,11 @@ static void add_host(struct kmr_ctl_boot *boot,
         .obstacle = find_node_obstacle(evidence->cluster, node),
     };
 
-    /* Without a resource, the record may be that of an earlier VM. */
+    /*
+     * The replica does not matter if the plan provides the data, which
+     * `effect->node` says. Without a resource, kemarid's ownership record may
+     * be that of an earlier VM.
+     */
     if (!boot->effect->node &&
         kmr_ctl_vm_resource_primitive(evidence->cluster->config, vm)) {
         const char *obstacle =

@@ -37,7 +37,10 @@ static const char *essence_of(const xmlNode *config, const char *vm)
                         kmr_ctl_domain_dump(definition->domain));
 }
 
-/* A new origin or generation ID cannot conflict with another VM. */
+/*
+ * A DEFINE is checked for conflicts with other VMs. A new origin or generation
+ * ID cannot cause one, so such a change is only a CONFIGURE.
+ */
 static enum kmr_ctl_effect_kind kind_of_redefinition(const xmlNode *old,
                                                      const xmlNode *new,
                                                      const char *vm)
@@ -80,6 +83,7 @@ void kmr_ctl_cib_change_list(const xmlNode *old, const xmlNode *new,
             KMR_CTL_PLAN(effects, kind_of_redefinition(old, new, vm), .vm = vm);
         }
     }
+    /* Kemari's other records need no effect. */
     if (g_str_equal(text_of(old), text_of(new))) {
         return;
     }

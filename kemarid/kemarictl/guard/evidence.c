@@ -22,6 +22,7 @@ static void add_claim(struct kmr_ctl_evidence *evidence, const char *vm,
     KMR_CTL_APPEND_COPY(evidence->claims, claim);
 }
 
+/* A definition is in the CIB, or in the file of the parameter `config`. */
 static void gather_claims(struct kmr_ctl_evidence *evidence)
 {
     const xmlNode *config = evidence->cluster->config;
@@ -48,7 +49,11 @@ static void gather_claims(struct kmr_ctl_evidence *evidence)
     }
 }
 
-/* A guest that runs, and that the plan does not stop, needs no boot. */
+/*
+ * Returns true if the guard has to check that the guest of `effect` can boot.
+ * That holds for each RESTART. It does not for an urgent BOOT, or for that of a
+ * guest that runs and that the plan does not stop.
+ */
 static bool boots(const struct kmr_ctl_evidence *evidence,
                   const struct kmr_ctl_effect *effect)
 {
@@ -66,6 +71,7 @@ kmr_err kmr_ctl_evidence_gather(struct kmr_ctl_evidence *evidence)
         gather_claims(evidence);
     }
     KMR_INFO_EACH(effect, evidence->plan->effects) {
+        /* A definition that has `begun` has passed this check already. */
         if (effect->kind == KMR_CTL_DEFINE && !effect->begun &&
             !evidence->hasty) {
             TRY(kmr_ctl_rivals_find(evidence, effect));

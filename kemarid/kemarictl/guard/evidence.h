@@ -25,13 +25,16 @@ struct kmr_ctl_boot_host {
 struct kmr_ctl_boot {
     const struct kmr_ctl_effect *effect;
     const struct kmr_ctl_domain *domain; /* the stored one, if it was read */
-    const char *obstacle;                /* one on all nodes, or NULL */
+    const char *obstacle;                /* one that all hosts have, or NULL */
     struct kmr_ctl_boot_host **hosts;
     const struct kmr_ctl_fate *fate; /* NULL if the scheduler was not asked */
-    const char *constraint;          /* the one that prevents it, or NULL */
-    /* What that waits for, and what to do about it. This may be NULL. */
+    const char *constraint;          /* ID of one against the boot, or NULL */
+    /* What that constraint waits for, with advice, or NULL. */
     const char *awaited;
-    /* A failing attempt there would upset other resources. This may be NULL. */
+    /*
+     * A host that lacks a file, but that Pacemaker would try first, and for
+     * which it would stop or move other resources. This may be NULL.
+     */
     const struct kmr_ctl_boot_host *decoy;
 };
 
@@ -39,11 +42,12 @@ struct kmr_ctl_boot {
 struct kmr_ctl_upset {
     const struct kmr_ctl_fate *fate;
     const struct kmr_info_pair *pair; /* NULL unless it is a VM of Kemari */
-    const char *constraint;           /* the one that ends it, or NULL */
-    const char *standby_node; /* where its standby would save it, or NULL */
+    const char *constraint;           /* ID of one that stops it, or NULL */
+    /* With its standby on this node, the guest would survive. May be NULL. */
+    const char *standby_node;
 };
 
-/* The definition of a VM. */
+/* The definition of a VM, which claims a name, a UUID, images and MACs. */
 struct kmr_ctl_claim {
     const char *vm;
     const struct kmr_ctl_domain *domain; /* NULL if `file` cannot be read */
@@ -55,18 +59,21 @@ struct kmr_ctl_evidence {
     const struct kmr_ctl_plan *plan;
     /* The caller sets this to ask no node, and to seek no better standby. */
     bool hasty;
-    /* It sets this to get those upsets, too, that would happen anyway. */
+    /* The caller sets this to get also the upsets that would happen anyway. */
     bool counts_all;
 
     struct kmr_ctl_boot **boots;
     struct kmr_ctl_upset **upsets;
     const char *unscheduled; /* why the scheduler has no answer, or NULL */
     struct kmr_ctl_claim **claims; /* only if the plan defines a VM */
-    const char **rivals; /* "on NODE, X belongs to Y", for such a plan */
+    const char **rivals; /* the conflicts that the nodes find (rivals.h) */
     const char **doubts; /* why that list may be incomplete */
 };
 
-/* Fills in all that the caller does not set. An `edit` or rivals.h can fail. */
+/*
+ * Fills in all that the caller does not set. This fails if an effect's `edit`
+ * does, or if a DEFINE cannot be checked.
+ */
 kmr_err kmr_ctl_evidence_gather(struct kmr_ctl_evidence *evidence);
 
 /* Returns the status of `vm`, which is empty if kemarid does not know it. */

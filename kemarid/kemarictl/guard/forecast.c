@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Applies a plan to a copy of the CIB, and compares. See forecast.h. */
+/*
+ * Applies a plan to a copy of the CIB, and compares the scheduler's answers
+ * with and without the plan. A fate (schedule.h) is what becomes of one
+ * primitive. An upset (evidence.h) is a fate that harms a resource which the
+ * plan does not name. See forecast.h.
+ */
 #include "kemarictl/guard/forecast.h"
 
 #include "hypervisor/xmltree.h"
@@ -10,6 +15,7 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/task.h"
 
+/* These effects can change where Pacemaker runs other resources. */
 #define SCHEDULED \
     (KMR_CTL_BOOT | KMR_CTL_STOPS | KMR_CTL_RESTART | KMR_CTL_MOVE)
 
@@ -20,6 +26,7 @@ struct stage {
     xmlNode *settled;            /* the CIB after Pacemaker has acted */
 };
 
+/* Returns the ID of the VM's primitive, or "". */
 static const char *id_in(const xmlNode *cib, const char *vm)
 {
     return kmr_ctl_xml_str(
@@ -45,6 +52,7 @@ static kmr_err apply_effect(xmlNode *cib, const struct kmr_ctl_effect *effect)
 {
     xmlNode *config = kmr_xml_child(cib, "configuration");
 
+    /* For a DEFINE, `replaces` names a VM, and not a primitive. */
     if (effect->replaces && effect->kind != KMR_CTL_DEFINE) {
         kmr_ctl_schedule_forget(cib, effect->replaces);
     }
@@ -75,7 +83,10 @@ static kmr_err apply_changes(const struct kmr_ctl_evidence *evidence,
     return 0;
 }
 
-/* Pacemaker does not notice a RESTART, for which the role must simply stay. */
+/*
+ * Enables the resource of each BOOT, and clears its failures and its scores.
+ * Pacemaker does not notice a RESTART, so that resource stays as it is.
+ */
 static kmr_err enable_boots(const struct kmr_ctl_evidence *evidence,
                             xmlNode *cib)
 {
@@ -98,7 +109,10 @@ static kmr_err enable_boots(const struct kmr_ctl_evidence *evidence,
 
 /* ---- The comparison ---- */
 
-/* Returns false, and notes why, if the scheduler gives no answer. */
+/*
+ * Fills in `fates` and `settled` of `stage`, unless it has them. Returns false,
+ * and notes why, if the scheduler gives no answer.
+ */
 static bool ask(struct kmr_ctl_evidence *evidence, struct stage *stage)
 {
     char *error = NULL;
@@ -150,6 +164,7 @@ static bool has_live_effect(const struct kmr_ctl_plan *plan)
     return false;
 }
 
+/* Returns true if a bystander that runs on `from` stops, moves or restarts. */
 static bool is_upset(const struct kmr_ctl_evidence *evidence,
                      const struct kmr_ctl_fate *fate, const char *from)
 {
@@ -179,6 +194,7 @@ static const char *find_better_standby(const struct kmr_ctl_evidence *evidence,
 {
     const char *id = kmr_ctl_pair_status_resource(pair);
 
+    /* Try each other node on which Pacemaker knows the resource. */
     KMR_XML_EACH(idle, stage->cib,
                  "status/node_state[.//lrm_resource/@id='%s']/@uname"
                  "[.!='%s' and .!='%s']",
@@ -201,6 +217,7 @@ static const char *find_better_standby(const struct kmr_ctl_evidence *evidence,
     return NULL;
 }
 
+/* Sets the `constraint` of `upset`, and its `standby_node` if one helps. */
 static void find_cause(const struct kmr_ctl_evidence *evidence,
                        const struct stage *stage, struct kmr_ctl_upset *upset)
 {
@@ -213,6 +230,7 @@ static void find_cause(const struct kmr_ctl_evidence *evidence,
     }
 }
 
+/* Returns true if an earlier stage has stopped it, or found the same move. */
 static bool is_known(const struct kmr_ctl_evidence *evidence,
                      const struct kmr_ctl_fate *fate)
 {
@@ -226,7 +244,10 @@ static bool is_known(const struct kmr_ctl_evidence *evidence,
     return false;
 }
 
-/* `anyway` is the cluster without the plan. It is asked only on demand. */
+/*
+ * Returns true if the plan is the cause of `fate`. `anyway` is the cluster
+ * without the plan. The scheduler is asked about that only on demand.
+ */
 static bool is_caused(struct kmr_ctl_evidence *evidence, struct stage *anyway,
                       const struct kmr_ctl_fate *fate)
 {
@@ -238,6 +259,7 @@ static bool is_caused(struct kmr_ctl_evidence *evidence, struct stage *anyway,
     }
     auto usual = kmr_ctl_schedule_fate(anyway->fates, fate->id);
 
+    /* A resource that would stop anyway counts only if the plan moves it. */
     if (!*usual->to) {
         return kmr_ctl_schedule_survives(fate);
     }
@@ -245,6 +267,7 @@ static bool is_caused(struct kmr_ctl_evidence *evidence, struct stage *anyway,
            usual->restarts != fate->restarts;
 }
 
+/* Appends the upsets that `stage` has because of the plan to `evidence`. */
 static void find_upsets(struct kmr_ctl_evidence *evidence, struct stage *stage,
                         struct stage *anyway)
 {
@@ -289,6 +312,7 @@ static const struct kmr_ctl_boot_host *find_decoy(
     if (!has_decoys) {
         return NULL;
     }
+    /* The upsets of this attempt must not get into the real evidence. */
     struct kmr_ctl_evidence trial = { .cluster = evidence->cluster,
                                       .plan = evidence->plan,
                                       .hasty = true };
@@ -347,8 +371,10 @@ static const char *describe_awaited(const struct kmr_ctl_evidence *evidence,
 }
 
 /*
- * Without such a constraint, the guest would boot without its storage, or while
- * it runs at another site. So its deletion is never advised.
+ * Describes the ticket or the stopped resource for which the constraint of
+ * `boot` waits, or returns NULL. Without such a constraint, the guest would
+ * boot without its storage, or while it runs at another site. So this text
+ * replaces the advice to delete it.
  */
 static const char *find_awaited(const struct kmr_ctl_evidence *evidence,
                                 const struct stage *stage,
@@ -363,6 +389,7 @@ static const char *find_awaited(const struct kmr_ctl_evidence *evidence,
                             "may have",
                             kmr_ctl_cib_prop(constraint, "ticket"));
     }
+    /* These are the resources that an order or a positive colocation names. */
     KMR_XML_EACH(name, constraint,
                  "self::*[not(starts-with(@score, '-'))]/@*[name()='first' or "
                  "name()='with-rsc'] | self::*[not(starts-with(@score, '-'))]"
@@ -382,6 +409,7 @@ static const char *find_awaited(const struct kmr_ctl_evidence *evidence,
     return NULL;
 }
 
+/* Sets the `fate` of each boot, and the constraint that prevents it. */
 static void find_boots(struct kmr_ctl_evidence *evidence,
                        const struct stage *stage)
 {
@@ -400,7 +428,10 @@ static void find_boots(struct kmr_ctl_evidence *evidence,
     }
 }
 
-/* The status lacks an heir, so no comparison shows that its guest would end. */
+/*
+ * An heir (plan.h) takes over a running guest, which ends if the heir gets no
+ * node. find_upsets() skips it, because a new primitive ran nowhere before.
+ */
 static void find_homeless_heirs(struct kmr_ctl_evidence *evidence,
                                 const struct stage *stage)
 {
@@ -421,6 +452,7 @@ static void find_homeless_heirs(struct kmr_ctl_evidence *evidence,
 static bool needs_scheduler(const struct kmr_ctl_evidence *evidence)
 {
     const xmlNode *config = evidence->cluster->config;
+    /* In an unknown configuration, any resource may depend on another. */
     bool entangled = !config || kmr_ctl_schedule_is_entangled(config);
 
     KMR_INFO_EACH(effect, evidence->plan->effects) {
@@ -440,7 +472,7 @@ static xmlNode *look_ahead(const struct kmr_ctl_evidence *evidence)
     xmlNode *cib = kmr_ctl_schedule_copy(evidence->cluster->cib);
     g_autoptr(GString) unused = g_string_new(NULL);
 
-    /* The agent does this within a minute. */
+    /* The resource agent completes the constraints within a minute. */
     kmr_ctl_constraints_complete(kmr_xml_child(cib, "configuration"), unused);
     /* A guest that waits for room or for another one boots when it can. */
     KMR_INFO_EACH(pair, status->pairs) {

@@ -7,8 +7,9 @@
 #include "kemarictl/guard/evidence.h"
 
 /*
- * Adds the upsets, and the fates of the boots, which must be there already. The
- * scheduler does not run if no resource depends on another.
+ * Adds the `upsets` to `evidence`, and completes its `boots`, which must be
+ * there already. If the scheduler gives no answer, this sets `unscheduled`. The
+ * scheduler is not asked if the plan cannot affect another resource.
  */
 kmr_err kmr_ctl_forecast(struct kmr_ctl_evidence *evidence);
 

@@ -15,6 +15,7 @@ struct kmr_ctl_ruling kmr_ctl_judge(const struct kmr_ctl_evidence *evidence)
 {
     struct kmr_ctl_ruling ruling = {};
 
+    /* A risk that the command declares needs a consent, too. */
     KMR_INFO_EACH(effect, evidence->plan->effects) {
         if (effect->kind == KMR_CTL_RISK) {
             KMR_CTL_REMARK(&ruling, .text = effect->text,

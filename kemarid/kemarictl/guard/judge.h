@@ -19,6 +19,7 @@ struct kmr_ctl_remark {
     const struct kmr_ctl_effect *restates;
 };
 
+/* All that the rules have said about one plan. */
 struct kmr_ctl_ruling {
     struct kmr_ctl_remark **remarks;
 };
@@ -47,8 +48,8 @@ bool kmr_ctl_judge_asks_for(const struct kmr_ctl_ruling *ruling,
 
 /*
  * Gathers the evidence, judges, and fails if the plan is refused. Otherwise it
- * gets the optional ruling. It changes and prints nothing. evidence.h explains
- * `hasty`, with which it runs no process unless resources are entangled.
+ * gets the optional ruling. It changes and prints nothing. With `hasty`, it
+ * asks no node, and runs a process only if it needs the scheduler (forecast.h).
  */
 kmr_err kmr_ctl_judge_plan(const struct kmr_ctl_cluster *cluster,
                            const struct kmr_ctl_plan *plan, bool hasty,

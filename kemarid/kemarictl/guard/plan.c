@@ -4,6 +4,7 @@
 
 #include "common/info.h"
 
+/* Makes the plan own `block`, and returns that. */
 static void *keep(struct kmr_ctl_plan *plan, void *block)
 {
     if (!plan->pool) {
@@ -20,7 +21,7 @@ void kmr_ctl_plan_add(struct kmr_ctl_plan *plan,
                              &copy->text, &copy->xml,    &copy->replaces,
                              &copy->heir, &copy->option, &copy->refusal };
 
-    /* A text of the status would end with the next refresh. */
+    /* A text may point into kemarid's status, which the next refresh frees. */
     for (size_t i = 0; i < G_N_ELEMENTS(texts); i++) {
         *texts[i] = keep(plan, g_strdup(*texts[i]));
     }

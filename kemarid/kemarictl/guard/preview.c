@@ -4,7 +4,10 @@
 
 #include "kemarictl/vm/task.h"
 
-/* Returns what an effect does to its VM, or NULL if it has no usual line. */
+/*
+ * Returns the words that follow the VM's name in the usual line of an effect,
+ * or NULL if it has no such line.
+ */
 static const char *predicate_of(const struct kmr_ctl_cluster *cluster,
                                 const struct kmr_ctl_plan *plan,
                                 const struct kmr_ctl_effect *effect)
@@ -55,6 +58,7 @@ static const char *line_of(const struct kmr_ctl_cluster *cluster,
                         predicate);
 }
 
+/* Returns the guard's own wording of `effect`, or NULL. */
 static const char *restatement_of(const struct kmr_ctl_ruling *ruling,
                                   const struct kmr_ctl_effect *effect)
 {
@@ -75,6 +79,7 @@ const char **kmr_ctl_preview(const struct kmr_ctl_cluster *cluster,
     if (plan->summary) {
         KMR_CTL_APPEND(lines, kmr_ctl_text("Plan: %s", plan->summary));
     }
+    /* The effects come in the plan's order, and then the other remarks. */
     KMR_INFO_EACH(effect, plan->effects) {
         const char *line = restatement_of(ruling, effect);
         bool is_summarized =

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The rules call this, and judge.c calls the rules. See judge.h. */
+/*
+ * Adds a rule's remark to a ruling; see judge.h. This is not in judge.c, which
+ * calls the rules, so that the files do not depend on each other.
+ */
 #include "kemarictl/guard/judge.h"
 
 #include "kemarictl/vm/task.h"

@@ -12,12 +12,13 @@
 
 /* ---- What a domain uses ---- */
 
+/* A name, a UUID, an image or a MAC address of a domain. */
 struct use {
     const char *name; /* such as "the image /a.img"; it also is a key */
     const char *path; /* of a file or a device, or NULL */
     const struct kmr_ctl_disk *image; /* or NULL */
-    bool exclusive;
-    struct kmr_ctl_alias alias;
+    bool exclusive;             /* No other domain may use it, even to read. */
+    struct kmr_ctl_alias alias; /* find_aliases() sets this. */
 };
 
 static void add_exclusive(struct use ***uses, const char *kind,
@@ -57,7 +58,10 @@ static struct use **list_uses(const struct kmr_ctl_domain *domain)
     return uses;
 }
 
-/* A conflict that `old` has, too, must not prevent other changes. */
+/*
+ * Lists what `xml` uses and `old_xml` does not, or only reads. A conflict that
+ * the old definition has, too, must not prevent other changes.
+ */
 static struct use **list_new_uses(const char *xml, const char *old_xml)
 {
     const struct kmr_ctl_domain *new = kmr_ctl_domain_try(xml);
@@ -79,6 +83,10 @@ static struct use **list_new_uses(const char *xml, const char *old_xml)
 
 /* ---- On each node ---- */
 
+/*
+ * `xml` is the new definition of `vm`, and `old` its present one, if any.
+ * `former` is the VM's present ID, which differs from `vm` in a rename.
+ */
 #define RIVALS_REQUEST(X, OPTIONAL) \
     X(vm, TEXT)                     \
     X(former, TEXT)                 \
@@ -108,6 +116,7 @@ static bool collide(const struct use *one, const struct use *other)
            kmr_ctl_alias_overlaps(&one->alias, &other->alias);
 }
 
+/* A new writable file that a reboot deletes is refused like a conflict. */
 static void check_lasting(struct use **uses, struct rivals_reply *reply)
 {
     KMR_INFO_EACH(use, uses) {

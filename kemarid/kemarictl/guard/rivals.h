@@ -12,8 +12,9 @@
 #include "kemarictl/guard/evidence.h"
 
 /*
- * Adds the `rivals` and the `doubts` of a DEFINE. The claims must be there.
- * This fails if kemarid does not ask the nodes, as for a user other than root.
+ * Adds the conflicts of a DEFINE to `evidence->rivals`, and what a node could
+ * not check to `evidence->doubts`. `evidence->claims` must be filled in. This
+ * fails if kemarid does not ask the nodes, as for a user other than root.
  */
 kmr_err kmr_ctl_rivals_find(struct kmr_ctl_evidence *evidence,
                             const struct kmr_ctl_effect *effect);

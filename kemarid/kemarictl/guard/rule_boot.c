@@ -33,6 +33,7 @@ static const char *explain_wait(const struct kmr_info_pair *pair)
     return kmr_ctl_text("%s; see: kemarictl status %s", reason, pair->name);
 }
 
+/* Returns what in kemarid's status keeps all hosts from the boot, or NULL. */
 static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
                                     const struct kmr_ctl_boot *boot)
 {
@@ -43,11 +44,13 @@ static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
     if (!evidence->cluster->status->quorate) {
         return "this node has no quorum; start more nodes, and try again";
     }
+    /* This says if the guest's data is in an image that `domain` lacks. */
     const char *stray = kmr_ctl_pair_status_stray_disk(pair, boot->domain);
 
     /*
-     * The plan itself puts the data in order, but would fill other images than
-     * those of a guest that still runs.
+     * With a `node`, the plan itself puts the data in order. It fills the
+     * images of the definition, which is wrong only if a running guest has
+     * others.
      */
     if (effect->node) {
         return *pair->primary.node && boot->domain ? stray : NULL;
@@ -80,6 +83,7 @@ static bool is_data_offline(const struct kmr_ctl_evidence *evidence,
     return kmr_info_count(current) > 0;
 }
 
+/* Explains why no host is able, with a line for the obstacle of each. */
 static const char *list_hosts(const struct kmr_ctl_evidence *evidence,
                               const struct kmr_ctl_boot *boot)
 {

@@ -15,6 +15,7 @@ static const char *name_of(const struct kmr_ctl_upset *upset)
     return upset->pair ? upset->pair->name : upset->fate->id;
 }
 
+/* Returns true if the plan itself moves the guest. */
 static bool is_moved(const struct kmr_ctl_evidence *evidence,
                      const struct kmr_ctl_upset *upset)
 {
@@ -22,6 +23,7 @@ static bool is_moved(const struct kmr_ctl_evidence *evidence,
            kmr_ctl_plan_find(evidence->plan, KMR_CTL_MOVE, upset->pair->name);
 }
 
+/* Returns true if the upset refuses the plan, as a stop or a reboot does. */
 static bool is_victim(const struct kmr_ctl_evidence *evidence,
                       const struct kmr_ctl_upset *upset)
 {
@@ -33,7 +35,10 @@ static bool is_victim(const struct kmr_ctl_evidence *evidence,
     if (drain && !upset->pair && g_str_equal(fate->from, drain->node)) {
         return false;
     }
-    /* kemarid knows better whether the standby's node can run the guest. */
+    /*
+     * Unless a constraint forbids a planned move, kemarid knows better than the
+     * scheduler whether the standby's node can run the guest.
+     */
     if (!drain && !upset->constraint && is_moved(evidence, upset)) {
         return false;
     }
@@ -130,8 +135,9 @@ static const char *describe_change(const struct kmr_ctl_upset *upset)
 }
 
 /*
- * A handover may be the way out of a broken node, and a stop that of a broken
- * guest. So they do not depend on the scheduler.
+ * Judges a plan for which the scheduler has no answer. A handover may be the
+ * way out of a broken node, and a stop that of a broken guest. So these only
+ * get a note, and any other plan is refused.
  */
 static void judge_blindly(const struct kmr_ctl_evidence *evidence,
                           struct kmr_ctl_ruling *ruling)

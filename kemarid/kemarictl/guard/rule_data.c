@@ -15,7 +15,10 @@ static bool ends_qemu(const struct kmr_ctl_effect *effect)
            (effect->live && effect->replaces);
 }
 
-/* The open file is the only copy, and ends with the process. */
+/*
+ * Judges the end of a QEMU. If an image was deleted under it, its open file is
+ * the only copy, and ends with the process.
+ */
 static void judge_end(const struct kmr_info_pair *pair,
                       struct kmr_ctl_ruling *ruling)
 {
@@ -53,6 +56,11 @@ static const char *describe(const struct kmr_ctl_effect *effect,
 }
 
 /*
+ * Judges the loss of an image that is not what the replica's history records.
+ * Its `finding` is "written" if it is still the same file or device, and
+ * "other" if its path now leads to another one. `replica_path` is where the
+ * recorded one is now, or "".
+ *
  * No consent covers an unrelated device while the replica's own is still there.
  * A file that was put in the replica's place is `changed`, and may be a repair.
  */
@@ -122,6 +130,7 @@ void kmr_ctl_rule_data(const struct kmr_ctl_evidence *evidence,
         if (effect->kind & KMR_CTL_LOSES) {
             judge_loss(pair, effect, ruling);
         }
+        /* If the plan stops the VM first, the gate checks this again then. */
         if ((effect->kind & (KMR_CTL_OVERWRITE | KMR_CTL_DELETE)) &&
             !kmr_ctl_plan_find(plan, KMR_CTL_STOPS, effect->vm) &&
             may_run(evidence, effect->vm)) {

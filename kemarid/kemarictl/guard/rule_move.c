@@ -9,6 +9,10 @@
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/pair_status.h"
 
+/*
+ * Returns why the standby is unfit, or NULL. `asked` says that the user has
+ * asked for this very move.
+ */
 static const char *find_fault(const struct kmr_info_pair *pair, bool asked)
 {
     if (!*pair->standby.node) {
@@ -25,7 +29,10 @@ static const char *find_fault(const struct kmr_info_pair *pair, bool asked)
                             pair->standby.node, pair->standby.health,
                             pair->name);
     }
-    /* kemarid awaits the probes, and knows when a move repairs the network. */
+    /*
+     * `reason` says what is wrong with the guest's network. kemarid itself
+     * awaits pending probes, and knows when a move repairs the network.
+     */
     if (!*pair->network.reason ||
         kmr_ctl_pair_status_network_is_pending(pair) ||
         kmr_ctl_pair_status_network_is(pair, "primary-down")) {
@@ -35,6 +42,7 @@ static const char *find_fault(const struct kmr_info_pair *pair, bool asked)
         return kmr_ctl_text("%s; to move it anyway, run: kemarictl takeover %s",
                             pair->network.reason, pair->name);
     }
+    /* A network that ends at the host prevents only a move not asked for. */
     if (asked) {
         return NULL;
     }
@@ -59,7 +67,11 @@ static void judge_move(const struct kmr_ctl_plan *plan,
         KMR_CTL_REMARK(ruling, .text = kmr_ctl_text("WARNING: %s",
                                                     pair->network.reason));
     }
-    /* A repair moves the guest to the replica that the user has chosen. */
+    /*
+     * If `verify` has found that the replicas differ, the guest gets other
+     * data. That needs no further consent in a repair, whose GIVE_UP asks for
+     * one.
+     */
     auto repair = kmr_ctl_plan_find(plan, KMR_CTL_GIVE_UP, vm);
 
     if (!*pair->verify.mismatch || (repair && !repair->outdated)) {
@@ -76,6 +88,7 @@ static void judge_move(const struct kmr_ctl_plan *plan,
             vm, pair->verify.mismatch, vm, vm));
 }
 
+/* Returns true if Pacemaker moves the guest as a side effect of the plan. */
 static bool is_taken_along(const struct kmr_ctl_evidence *evidence,
                            const struct kmr_info_pair *pair)
 {

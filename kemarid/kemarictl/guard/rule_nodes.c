@@ -10,6 +10,10 @@
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pacemaker.h"
 
+/*
+ * A plan needs the nodes whose images it destroys, and those of each NEED. A
+ * NEED without a node means all nodes.
+ */
 static bool is_needed(const struct kmr_ctl_plan *plan, const char *node)
 {
     KMR_INFO_EACH(effect, plan->effects) {
@@ -58,6 +62,7 @@ void kmr_ctl_rule_nodes(const struct kmr_ctl_evidence *evidence,
                         struct kmr_ctl_ruling *ruling)
 {
     const struct kmr_ctl_cluster *cluster = evidence->cluster;
+    /* This is NULL unless a lost node has yet to be fenced. */
     const char *unfenced = kmr_ctl_pacemaker_explain_unfenced(cluster);
 
     KMR_INFO_EACH(effect, unfenced ? evidence->plan->effects : NULL) {

@@ -44,7 +44,11 @@ static bool has_mac(const struct kmr_ctl_domain *domain, const char *mac)
     return domain && kmr_info_contains((const char **)domain->macs, mac);
 }
 
-/* An address that `old` has, too, must not prevent other changes. */
+/*
+ * Returns what `new` must not share with the domain of another VM, or NULL. A
+ * MAC address that its `old` definition has, too, must not prevent other
+ * changes.
+ */
 static const char *find_conflict(const struct kmr_ctl_domain *new,
                                  const struct kmr_ctl_domain *old,
                                  const struct kmr_ctl_domain *other)
@@ -59,6 +63,7 @@ static const char *find_conflict(const struct kmr_ctl_domain *new,
             return kmr_ctl_text("the MAC address %s", mac);
         }
     }
+    /* `new` may also read an image that the other VM writes. */
     return kmr_ctl_unique_find(other, new);
 }
 
@@ -71,7 +76,10 @@ static bool exists(const xmlNode *config, const char *vm)
            kmr_ctl_vm_resource_primitive(config, vm);
 }
 
-/* A VM that exists keeps any name. `domain` is NULL if the XML is invalid. */
+/*
+ * Checks the name of a new VM, and that a rename takes none that is in use. A
+ * VM that exists keeps any name. `domain` is NULL if the XML is invalid.
+ */
 static kmr_err check_name(const struct kmr_ctl_evidence *evidence,
                           const struct kmr_ctl_effect *effect,
                           const struct kmr_ctl_domain *domain)
@@ -94,7 +102,10 @@ static kmr_err check_name(const struct kmr_ctl_evidence *evidence,
     return 0;
 }
 
-/* QEMU locks a writable image, so such a domain does not start. */
+/*
+ * Finds a writable image that two disks of `domain` use. QEMU locks it, so such
+ * a domain does not start.
+ */
 static const char *find_twice(const struct kmr_ctl_domain *domain)
 {
     KMR_CTL_EACH_WRITABLE(ours, domain) {
@@ -111,6 +122,7 @@ static const char *find_twice(const struct kmr_ctl_domain *domain)
     return NULL;
 }
 
+/* Finds a disk with a relative path, unless `old` has it already. */
 static const char *find_relative(const struct kmr_ctl_domain *new,
                                  const struct kmr_ctl_domain *old)
 {
@@ -125,7 +137,10 @@ static const char *find_relative(const struct kmr_ctl_domain *new,
     return NULL;
 }
 
-/* After an older CIB has returned, no definition names that image. */
+/*
+ * Finds an image that holds the data of another VM, although that VM's
+ * definition does not name it. This happens after an older CIB has returned.
+ */
 static const char *find_lost_image(const struct kmr_ctl_evidence *evidence,
                                    const struct kmr_ctl_domain *new,
                                    const char *own_vm)
@@ -142,7 +157,10 @@ static const char *find_lost_image(const struct kmr_ctl_evidence *evidence,
     return NULL;
 }
 
-/* Returns the first conflict of `new`, or NULL. `former` is its VM's ID now. */
+/*
+ * Returns the first conflict of `new`, or NULL. `former` is its VM's ID now.
+ * Adds a warning to `ruling` for each definition that cannot be read.
+ */
 static const char *find_clash(const struct kmr_ctl_evidence *evidence,
                               const struct kmr_ctl_domain *new,
                               const char *former, struct kmr_ctl_ruling *ruling)
