@@ -13,14 +13,14 @@
 #define DEFINITIONS_LOCK "all/definitions"
 
 struct kmr_ctl_approval {
-    struct kmr_ctl_plan plan;
+    struct kmr_ctl_plan plan; /* the effects that are approved so far */
     /*
      * The guard has its own snapshot, so that no view of the command changes.
      */
     struct kmr_ctl_cluster cluster;
     GHashTable *locks; /* by name, without the runner's own */
     GHashTable *said;  /* the lines that the user has seen */
-    char *headline;
+    char *headline;    /* the first such line with "Plan: ", or NULL */
 };
 
 struct kmr_ctl_approval *kmr_ctl_approval_new(void)
@@ -58,7 +58,8 @@ const char *kmr_ctl_approval_headline(const struct kmr_ctl_operation *op)
 
 /* ---- The judgments ---- */
 
-static bool has_judged(const struct kmr_ctl_plan *plan, unsigned kinds)
+/* Returns true if `plan` has an effect of one of `kinds` that is not urgent. */
+static bool needs_judgment(const struct kmr_ctl_plan *plan, unsigned kinds)
 {
     KMR_INFO_EACH(effect, plan->effects) {
         if ((effect->kind & kinds) && !effect->urgent) {
@@ -69,8 +70,8 @@ static bool has_judged(const struct kmr_ctl_plan *plan, unsigned kinds)
 }
 
 /* Brings the parts of the guard's snapshot up to date that `plan` needs. */
-static kmr_err look(struct kmr_ctl_operation *op,
-                    const struct kmr_ctl_plan *plan)
+static kmr_err update_snapshot(struct kmr_ctl_operation *op,
+                               const struct kmr_ctl_plan *plan)
 {
     struct kmr_ctl_cluster *cluster = &op->approval->cluster;
     /* A dry run promises nothing, so the command's snapshot will do. */
@@ -80,14 +81,17 @@ static kmr_err look(struct kmr_ctl_operation *op,
     if (!cluster->status) {
         kmr_ctl_cluster_share(cluster, &op->vm.cluster);
     }
-    if (!has_judged(plan, ~KMR_CTL_NOTE)) {
+    if (!needs_judgment(plan, ~KMR_CTL_NOTE)) {
         return kmr_ctl_cluster_complete(cluster, KMR_CTL_CLUSTER_STATUS);
     }
-    if (has_judged(plan, KMR_CTL_WRITES_CIB | KMR_CTL_NEED)) {
+    if (needs_judgment(plan, KMR_CTL_WRITES_CIB | KMR_CTL_NEED)) {
         return fetch(cluster, KMR_CTL_CLUSTER_ALL);
     }
-    /* A move may be the way out of a node whose Pacemaker is broken. */
-    if (has_judged(plan, KMR_CTL_MOVE)) {
+    /*
+     * A move may be the way out of a node whose Pacemaker is broken, so it can
+     * do without the CIB.
+     */
+    if (needs_judgment(plan, KMR_CTL_MOVE)) {
         QUIETLY(fetch(cluster, KMR_CTL_CLUSTER_CIB));
     }
     return fetch(cluster, KMR_CTL_CLUSTER_STATUS);
@@ -97,7 +101,7 @@ static kmr_err judge(struct kmr_ctl_operation *op,
                      const struct kmr_ctl_plan *plan,
                      struct kmr_ctl_ruling *ret_ruling)
 {
-    TRY(look(op, plan));
+    TRY(update_snapshot(op, plan));
     return kmr_ctl_judge_plan(&op->approval->cluster, plan, false, ret_ruling);
 }
 
@@ -110,8 +114,8 @@ static void say(struct kmr_ctl_approval *approval, const char *line)
     }
 }
 
-static kmr_err lock(struct kmr_ctl_operation *op, const char *name,
-                    const char *awaited)
+static kmr_err take_lock(struct kmr_ctl_operation *op, const char *name,
+                         const char *awaited)
 {
     struct kmr_ctl_lock *new = NULL;
 
@@ -132,7 +136,7 @@ static kmr_err lock_other_vms(struct kmr_ctl_operation *op,
         if ((effect->kind & (KMR_CTL_WRITES_CIB | KMR_CTL_LOSES)) &&
             effect->vm && !effect->urgent &&
             g_strcmp0(effect->vm, op->vm.name) != 0) {
-            TRY(lock(op, effect->vm, NULL));
+            TRY(take_lock(op, effect->vm, NULL));
         }
     }
     return 0;
@@ -172,6 +176,7 @@ kmr_err kmr_ctl_approval_review(struct kmr_ctl_operation *op,
         if (g_hash_table_contains(op->approval->said, remark->text)) {
             continue;
         }
+        /* The user's consent covers only what the preview has said. */
         if (remark->option) {
             return kmr_ctl_fail(-EAGAIN,
                                 "the plan did not say this; to decide on it, "
@@ -185,7 +190,11 @@ kmr_err kmr_ctl_approval_review(struct kmr_ctl_operation *op,
 
 /* ---- The lock of all definitions ---- */
 
-/* A definition that was stored already never begins, but a boot follows it. */
+/*
+ * Lists the definitions that have yet to be stored. The gate marks an effect as
+ * `begun` when a commit makes it. A definition that the CIB already had never
+ * gets that mark, so the begun boot of its VM counts instead.
+ */
 static void list_unstored(const struct kmr_ctl_plan *plan,
                           struct kmr_ctl_plan *unstored)
 {
@@ -208,11 +217,14 @@ kmr_err kmr_ctl_approval_lock_definitions(struct kmr_ctl_operation *op)
         g_hash_table_contains(op->approval->locks, DEFINITIONS_LOCK)) {
         return 0;
     }
-    /* Its holder waits for no other lock, so this wait cannot deadlock. */
-    TRY(lock(op, DEFINITIONS_LOCK, ""));
+    /*
+     * "" waits for any holder. That one waits for no other lock, so this cannot
+     * deadlock.
+     */
+    TRY(take_lock(op, DEFINITIONS_LOCK, ""));
     int err = kmr_ctl_approval_review(op, &unstored);
 
-    /* The lock also says that the definitions have passed. */
+    /* To the next call, a held lock means that the review has passed. */
     if (err) {
         g_hash_table_remove(op->approval->locks, DEFINITIONS_LOCK);
     }

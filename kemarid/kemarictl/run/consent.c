@@ -8,6 +8,7 @@
 
 #include "kemarictl/util/scratch.h"
 
+/* This file has the losses that were last shown for a VM, and not accepted. */
 #define PREVIEW_FILE KMR_CTL_RUN_DIR "/%s.preview"
 
 static bool is_loss(const struct kmr_ctl_remark *remark)
@@ -30,7 +31,10 @@ kmr_err kmr_ctl_consent_check_possible(const struct kmr_ctl_operation *op,
 
 /* ---- Losses of data ---- */
 
-/* This is the command's name, followed by what the user accepts. */
+/*
+ * Returns the lines for PREVIEW_FILE: the command's name, the plan's summary,
+ * and each loss.
+ */
 static const char *list_losses(const struct kmr_ctl_operation *op,
                                const struct kmr_ctl_ruling *ruling)
 {
@@ -46,6 +50,7 @@ static const char *list_losses(const struct kmr_ctl_operation *op,
     return kmr_ctl_keep(g_string_free(text, false), g_free);
 }
 
+/* Returns true if the same command's last preview lacked one of `losses`. */
 static bool exceeds_preview(const char *losses, const char *path)
 {
     g_autofree char *earlier = NULL;
@@ -56,7 +61,10 @@ static bool exceeds_preview(const char *losses, const char *path)
     g_auto(GStrv) now = g_strsplit(losses, "\n", -1);
     g_auto(GStrv) seen = g_strsplit(earlier, "\n", -1);
 
-    for (char **line = now; *line && g_strcmp0(now[0], seen[0]) == 0; line++) {
+    if (g_strcmp0(now[0], seen[0]) != 0) {
+        return false;
+    }
+    for (char **line = now; *line; line++) {
         if (!g_strv_contains((const char *const *)seen, *line)) {
             return true;
         }
@@ -64,7 +72,10 @@ static bool exceeds_preview(const char *losses, const char *path)
     return false;
 }
 
-/* Remembers a preview, and fails if the user has yet to accept it. */
+/*
+ * Succeeds if the option or the terminal (`confirmed`) accepts the losses.
+ * Otherwise it stores them as the last preview, and fails unless in a dry run.
+ */
 static kmr_err accept_losses(const struct kmr_ctl_operation *op,
                              const struct kmr_ctl_ruling *ruling,
                              bool confirmed)
@@ -136,6 +147,7 @@ kmr_err kmr_ctl_consent_get(struct kmr_ctl_operation *op,
 {
     g_autoptr(GHashTable) offered =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
+    /* This is the first missing consent that is not to a loss of data. */
     const struct kmr_ctl_remark *risk = NULL;
     bool is_missing = false;
 
@@ -163,7 +175,10 @@ kmr_err kmr_ctl_consent_get(struct kmr_ctl_operation *op,
     if (risk && !confirmed) {
         return kmr_ctl_fail(-ECANCELED, "to accept this, add %s", risk->option);
     }
-    /* A timer's `verify` must not replace the preview of another command. */
+    /*
+     * A plan without a loss leaves PREVIEW_FILE alone. Otherwise a timer's
+     * `verify` would replace the preview of another command.
+     */
     if (!kmr_ctl_judge_asks_for(ruling, KMR_CTL_ACCEPT_DATA_LOSS)) {
         return 0;
     }

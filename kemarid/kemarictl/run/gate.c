@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Lets a step pass only while the guard approves of it. See gate.h. */
+/*
+ * Lets a step pass only while the guard approves of it; see gate.h. The cluster
+ * may change while a command runs. So the guard judges the whole plan again
+ * before the first step, and each harmful effect before it begins.
+ */
 #include "kemarictl/run/gate.h"
 
 #include <errno.h>
@@ -22,7 +26,8 @@ static struct gate {
     struct kmr_ctl_operation *op;
     const struct kmr_ctl_plan *plan; /* the approved one */
     const char *banned; /* the VM that has the constraint BAN_ID, or NULL */
-    bool has_begun, is_undoing;
+    bool has_begun;     /* The whole plan has passed its last review. */
+    bool is_undoing;
 } gate;
 
 /* ---- The ban ---- */
@@ -48,7 +53,7 @@ static kmr_err set_ban(xmlNode *config, const char *vm, bool on)
     return 0;
 }
 
-static kmr_err ban(const char *vm, bool on)
+static kmr_err commit_ban(const char *vm, bool on)
 {
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
 
@@ -57,35 +62,41 @@ static kmr_err ban(const char *vm, bool on)
 }
 
 /*
- * The lock does not bind pcs. But once the ban is in the CIB, a VM that is
- * found stopped stays so.
+ * Judges a deletion of images. The VM's lock does not keep pcs from booting it.
+ * But once the ban is in the CIB, a VM that is found stopped stays so.
  */
 static kmr_err review_under_ban(const struct kmr_ctl_plan *step, const char *vm)
 {
-    TRY(ban(vm, true));
+    TRY(commit_ban(vm, true));
     int err = kmr_ctl_approval_review(gate.op, step);
 
     if (err) {
-        QUIETLY(ban(vm, false));
+        QUIETLY(commit_ban(vm, false));
     }
     return err;
 }
 
 /* ---- The steps ---- */
 
+/* Returns true if `effect` covers a step; see kmr_ctl_effect_begin(). */
 static bool matches(const struct kmr_ctl_effect *effect, unsigned kinds,
                     const char *subject)
 {
-    bool names = !subject || g_strcmp0(effect->vm, subject) == 0 ||
-                 g_strcmp0(effect->path, subject) == 0 ||
-                 (!effect->vm && g_strcmp0(effect->node, subject) == 0);
+    bool has_subject = !subject || g_strcmp0(effect->vm, subject) == 0 ||
+                       g_strcmp0(effect->path, subject) == 0 ||
+                       (!effect->vm && g_strcmp0(effect->node, subject) == 0);
 
     /* A live change enables and disables resources under a running guest. */
-    return names && ((effect->kind & kinds) ||
-                     (effect->live && (kinds & (KMR_CTL_BOOT | KMR_CTL_STOP))));
+    return has_subject &&
+           ((effect->kind & kinds) ||
+            (effect->live && (kinds & (KMR_CTL_BOOT | KMR_CTL_STOP))));
 }
 
-/* Lists the harm that begins now, with the nodes and the boot that it needs. */
+/*
+ * Fills `step` with the harmful effects that begin now. If there are any, it
+ * adds what the guard needs to judge them: the boot that follows a stop, the
+ * GIVE_UP that makes a move a repair, and the nodes that must take part.
+ */
 static void list_step(const struct kmr_ctl_plan *plan, unsigned kinds,
                       const char *subject, struct kmr_ctl_plan *step)
 {
@@ -98,7 +109,10 @@ static void list_step(const struct kmr_ctl_plan *plan, unsigned kinds,
             kmr_ctl_plan_add(step, effect);
         }
     }
-    KMR_INFO_EACH(effect, step->effects ? plan->effects : NULL) {
+    if (!step->effects) {
+        return;
+    }
+    KMR_INFO_EACH(effect, plan->effects) {
         bool follows = effect->kind == KMR_CTL_BOOT && !effect->replaces &&
                        kmr_ctl_plan_find(step, KMR_CTL_STOPS, effect->vm);
         bool repairs = effect->kind == KMR_CTL_GIVE_UP &&
@@ -110,7 +124,7 @@ static void list_step(const struct kmr_ctl_plan *plan, unsigned kinds,
     }
 }
 
-static kmr_err require(unsigned kinds, const char *subject)
+static kmr_err require_in_plan(unsigned kinds, const char *subject)
 {
     KMR_INFO_EACH(effect, gate.plan->effects) {
         if (matches(effect, kinds, subject)) {
@@ -123,9 +137,10 @@ static kmr_err require(unsigned kinds, const char *subject)
                         kinds, subject ? subject : "the cluster");
 }
 
+/* Makes the checks that each step needs, even one that only prepares. */
 static kmr_err admit(unsigned kinds, const char *subject)
 {
-    TRY(require(kinds, subject));
+    TRY(require_in_plan(kinds, subject));
     TRY(kmr_ctl_approval_lock_definitions(gate.op));
     /* Before the first step, the whole plan can still be given up. */
     if (!gate.has_begun) {
@@ -151,7 +166,9 @@ static kmr_err review_step(unsigned kinds, const char *subject, bool is_first)
         return review_under_ban(&step, deletion->vm);
     }
     /*
-     * The whole plan counts on its stop; only the step shows that it is done.
+     * admit() has just judged the whole plan, which is enough except for an
+     * OVERWRITE. For the whole plan, the guard assumes that its stop succeeds.
+     * Only for the step alone does it check that the VM is stopped.
      */
     if (is_first && !kmr_ctl_plan_find(&step, KMR_CTL_OVERWRITE, NULL)) {
         return 0;
@@ -181,6 +198,10 @@ static kmr_err begin_commit(const xmlNode *old, const xmlNode *new)
 
     kmr_ctl_cib_change_list(old, new, &changes);
     KMR_INFO_EACH(change, changes.effects) {
+        /*
+         * The CIB does not show which effect makes a CONFIGURE, or whether a
+         * disabled resource stands for a STOP or a KILL.
+         */
         if (change->kind == KMR_CTL_CONFIGURE) {
             TRY(prepare(KMR_CTL_WRITES_CIB, NULL));
         } else if (change->kind == KMR_CTL_STOP) {
@@ -217,9 +238,9 @@ void kmr_ctl_gate_allow_undo(void)
 
 void kmr_ctl_gate_close(bool success)
 {
-    /* After a failure, some of the images may be gone. */
+    /* After a failure the ban stays, because some of the images may be gone. */
     if (success && gate.banned) {
-        QUIETLY(ban(gate.banned, false));
+        QUIETLY(commit_ban(gate.banned, false));
     }
     kmr_ctl_effect_set_gate(NULL);
     gate = (struct gate){};

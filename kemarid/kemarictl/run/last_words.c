@@ -11,6 +11,7 @@ static char words[sizeof(struct kmr_ctl_unfinished)];
 
 static void on_interrupt(int number)
 {
+    /* The process ends anyway, so a failed write is ignored. */
     G_GNUC_UNUSED ssize_t written = write(STDERR_FILENO, words, strlen(words));
 
     signal(number, SIG_DFL);

@@ -21,6 +21,7 @@
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/uptime.h"
 
+/* This is the name of the lock for KMR_CTL_LOCK_CLUSTER. */
 #define CLUSTER_LOCK "standby-mode"
 
 /* ---- The lock and the view ---- */
@@ -54,18 +55,24 @@ kmr_err kmr_ctl_operation_lock(struct kmr_ctl_operation *op)
 
     TRY(take_lock(op, op->vm.name));
     TRY(kmr_ctl_vm_update(&op->vm));
-    /* The real command would get no lock. */
+    /* Without quorum, the real command would fail to get the lock. */
     if (op->dry_run && !op->vm.status->quorate) {
         return kmr_ctl_fail(
             -ENOLINK,
             "this node has no quorum; start more nodes, and try again");
     }
-    unfinished->running &= !op->lock;
+    /* While this command has the lock, the recorded one cannot be running. */
+    if (op->lock) {
+        unfinished->running = false;
+    }
     if (unfinished->running ||
         unfinished->kind & ~(command->finishes | command->tolerates)) {
         return kmr_ctl_operation_refuse(op);
     }
-    /* Another node may have canceled the operation that reserved it. */
+    /*
+     * An operation that was canceled on another node may have left its reserved
+     * space on this one.
+     */
     if (op->lock && !unfinished->kind) {
         kmr_ctl_undo_space_free(op->vm.name);
     }
@@ -73,7 +80,7 @@ kmr_err kmr_ctl_operation_lock(struct kmr_ctl_operation *op)
     return kmr_ctl_vm_require(&op->vm, command->needs);
 }
 
-static kmr_err prepare(struct kmr_ctl_operation *op)
+static kmr_err lock_and_load(struct kmr_ctl_operation *op)
 {
     const char *name = op->vm.name;
 
@@ -99,11 +106,15 @@ static kmr_err call(kmr_ctl_phase *phase, struct kmr_ctl_operation *op)
     return phase ? phase(op) : 0;
 }
 
-static kmr_err check_node(struct kmr_ctl_operation *op)
+static kmr_err check_not_drained(struct kmr_ctl_operation *op)
 {
     return op->needs_node ? kmr_ctl_drained_check(op->vm.name, op->vm.node) : 0;
 }
 
+/*
+ * Returns the occasion whose preconditions apply, or 0 for none. Unless the
+ * command has set one, it follows from how the plan boots the VM.
+ */
 static enum kmr_ctl_occasion occasion_of(const struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_plan *plan = &op->plan;
@@ -124,7 +135,10 @@ static enum kmr_ctl_occasion occasion_of(const struct kmr_ctl_operation *op)
                             : KMR_CTL_OCCASION_FIRST_START;
 }
 
-/* The guard cannot ask the doctor, because the doctor asks the guard. */
+/*
+ * The preconditions are the doctor's. They are no rule of the guard, because
+ * the doctor itself calls the guard.
+ */
 static kmr_err check_preconditions(const struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_definition *definition = op->vm.definition;
@@ -147,7 +161,7 @@ kmr_err kmr_ctl_operation_amend(struct kmr_ctl_operation *op,
     return kmr_ctl_approval_lock_definitions(op);
 }
 
-static kmr_err forget(struct kmr_ctl_operation *op)
+static kmr_err delete_record(struct kmr_ctl_operation *op)
 {
     kmr_ctl_undo_space_free(op->vm.name);
     return KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_forget,
@@ -157,11 +171,11 @@ static kmr_err forget(struct kmr_ctl_operation *op)
 kmr_err kmr_ctl_operation_boot(struct kmr_ctl_operation *op)
 {
     TRY(kmr_ctl_vm_enable(&op->vm, true));
-    TRY(forget(op));
-    op->record.kind = 0;
+    TRY(delete_record(op));
+    op->record.kind = 0; /* So apply() does not report it as unfinished. */
     kmr_ctl_last_words_set(NULL);
     kmr_ctl_interrupt_hold(false);
-    /* The guard has counted on the hosts on which it has failed before. */
+    /* The guard has assumed that no earlier failure bans a host. */
     QUIETLY(kmr_ctl_vm_clear_failures(&op->vm));
     return kmr_ctl_vm_start(&op->vm);
 }
@@ -186,7 +200,11 @@ static kmr_err undo(struct kmr_ctl_operation *op)
                         command->name, op->vm.name);
 }
 
-/* Deletes the record after a failure, or else adds its advice to `err`. */
+/*
+ * Deletes the record after a failure. It stays if its marker is set
+ * (`enforced`), or if the command wants that. The message of `err` then also
+ * says how to finish the operation.
+ */
 static kmr_err end_failed(struct kmr_ctl_operation *op, int err)
 {
     struct kmr_ctl_unfinished left = op->record;
@@ -195,19 +213,35 @@ static kmr_err end_failed(struct kmr_ctl_operation *op, int err)
     if (QUIETLY(kmr_ctl_cluster_load(&op->vm.cluster, KMR_CTL_CLUSTER_CIB)) ==
         0) {
         left = kmr_ctl_unfinished_of(op->vm.cluster.config, op->vm.name);
-        if (!left.enforced && !op->unfinished && QUIETLY(forget(op)) == 0) {
+        if (!left.enforced && !op->unfinished &&
+            QUIETLY(delete_record(op)) == 0) {
             return err;
         }
     }
-    left.running = false;
+    left.running = false; /* This command is about to end. */
     advice = kmr_ctl_unfinished_describe(&left);
     return kmr_ctl_fail(err, "%s\nkemarictl: %s", kmr_ctl_last_error(), advice);
 }
 
+static kmr_err write_record(struct kmr_ctl_operation *op)
+{
+    struct kmr_ctl_unfinished *record = &op->record;
+
+    g_strlcpy(record->vm, op->vm.name, sizeof(record->vm));
+    g_strlcpy(record->node, op->vm.node, sizeof(record->node));
+    g_strlcpy(record->command, op->args->command->name,
+              sizeof(record->command));
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_record,
+                               record));
+    kmr_ctl_last_words_set(record);
+    return 0;
+}
+
+/* Carries out the approved plan, which is step 6 of operation.h. */
 static kmr_err apply(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_command *command = op->args->command;
-    struct kmr_ctl_unfinished *record = &op->record;
+    const struct kmr_ctl_unfinished *record = &op->record;
 
     if (!op->defines_late) {
         TRY(kmr_ctl_approval_lock_definitions(op));
@@ -217,17 +251,16 @@ static kmr_err apply(struct kmr_ctl_operation *op)
         TRY(kmr_ctl_operation_watch_guests(op));
     }
     if (record->kind) {
-        g_strlcpy(record->vm, op->vm.name, sizeof(record->vm));
-        g_strlcpy(record->node, op->vm.node, sizeof(record->node));
-        g_strlcpy(record->command, command->name, sizeof(record->command));
-        TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_record,
-                                   record));
-        kmr_ctl_last_words_set(record);
+        TRY(write_record(op));
     }
-    /* A drain that begins from now on finds the record. */
-    int err = check_node(op);
+    /*
+     * A drain may have begun since the first check. A later one finds the
+     * record.
+     */
+    int err = check_not_drained(op);
 
     if (err) {
+        /* Nothing was done, so only earlier work keeps the record. */
         op->unfinished = op->resuming;
     } else if (op->resuming && command->resume) {
         err = command->resume(op);
@@ -238,7 +271,7 @@ static kmr_err apply(struct kmr_ctl_operation *op)
         err = undo(op);
     }
     if (!err && (record->kind || op->resuming)) {
-        err = forget(op);
+        err = delete_record(op);
     } else if (record->kind) {
         err = end_failed(op, err);
     }
@@ -262,7 +295,7 @@ static kmr_err make_plan(struct kmr_ctl_operation *op)
 {
     g_autofree char *error = NULL;
 
-    TRY(prepare(op));
+    TRY(lock_and_load(op));
     int err = CATCH(&error, call(op->args->command->check, op));
 
     /* An unmet precondition explains, for example, why a host did not reply. */
@@ -273,7 +306,7 @@ static kmr_err make_plan(struct kmr_ctl_operation *op)
         return kmr_ctl_fail(err, "%s", error);
     }
     TRY(check_preconditions(op));
-    return check_node(op);
+    return check_not_drained(op);
 }
 
 /* Returns the exit status. */
@@ -293,6 +326,7 @@ static int run_phases(struct kmr_ctl_operation *op)
     }
     err = kmr_ctl_approval_get(op, &op->plan);
     if (err) {
+        /* A missing --accept-data-loss is a usage error (consent.h). */
         return err == -ENOKEY ? KMR_CTL_USAGE : exit_status(err);
     }
     if (op->dry_run) {
@@ -328,7 +362,10 @@ int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm,
     kmr_ctl_cleanup_run();
     kmr_ctl_gate_close(status == KMR_CTL_SUCCESS);
     g_clear_pointer(&op.approval, kmr_ctl_approval_free);
-    /* If no standby comes, another command may have to undo the change. */
+    /*
+     * The wait for a standby holds no lock. If none comes, another command may
+     * have to undo the change.
+     */
     kmr_ctl_operation_unlock(&op);
     if (status == KMR_CTL_SUCCESS && op.await_protection) {
         signal(SIGHUP, SIG_DFL);

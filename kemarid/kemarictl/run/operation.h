@@ -70,7 +70,7 @@ struct kmr_ctl_operation {
 
     struct kmr_ctl_lock *lock;         /* private */
     struct kmr_ctl_approval *approval; /* private */
-    json_t *guests;                    /* private */
+    json_t *guests;                    /* private, for step 8 */
 };
 
 /*
