@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Fits Pacemaker's timeout for a boot to the guest's size. See boot_time.h. */
+/* Relates Pacemaker's timeouts to a boot and a shutdown. See boot_time.h. */
 #include "kemarictl/vm/boot_time.h"
 
 #include <stdio.h>
@@ -12,8 +12,8 @@
 #include "kemarictl/vm/vm_resource.h"
 #include "kemarictl/util/scratch.h"
 
-#define MARGIN_S 60u        /* for the claim, and for the images' inspection */
-#define TIMEOUT_MAX_S 3600u /* The agent accepts no more. */
+#define MARGIN_S 60u          /* to claim the VM, and to inspect its images */
+#define TIMEOUT_MAX_S 3600u   /* The agent accepts no more. */
 #define TIMEOUT_DEFAULT "20s" /* Pacemaker's */
 
 static uint32_t memory_mib(const xmlNode *config, const char *vm,
@@ -62,7 +62,10 @@ kmr_err kmr_ctl_boot_time_allow(xmlNode *config, const char *vm,
     unsigned timeout_s = MIN(needed_s + MARGIN_S, TIMEOUT_MAX_S);
     xmlNode *op = find_op(config, vm, "promote", "start");
 
-    /* Without an <op>, the administrator's op_defaults apply. */
+    /*
+     * The timeout stays if the guest's size needs no extra time, or if it is
+     * long enough. Without an <op>, the administrator's op_defaults apply.
+     */
     if (needed_s <= kmr_ctl_settings_start_ms(vm) / 1000 || !op ||
         kmr_ctl_cib_seconds(kmr_ctl_cib_prop(op, "timeout")) >= timeout_s) {
         return 0;
@@ -100,5 +103,6 @@ unsigned kmr_ctl_boot_time_shutdown_s(const xmlNode *config, const char *vm)
     unsigned timeout_s =
         MIN(kmr_ctl_cib_seconds(timeout_of(config, op)), TIMEOUT_MAX_S);
 
+    /* The guest gets at most 75% of the timeout; see kemari.conf(5). */
     return MAX(MIN(timeout_s * 3 / 4, max_ms / 1000), 1);
 }

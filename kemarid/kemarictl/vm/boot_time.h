@@ -4,7 +4,8 @@
 
 /*
  * kemarid gives a large guest more time to start. Pacemaker has to wait at
- * least as long, or it stops the instance in the middle of the boot.
+ * least as long, or it stops the instance in the middle of the boot. In
+ * turn, Pacemaker's timeout limits the time that a guest gets to shut down.
  */
 
 #include <stdint.h>

@@ -44,6 +44,10 @@ static const char *find_change(const struct kmr_ctl_vm *vm,
     struct change_request request = { .vm = vm->name };
     struct change_reply reply;
 
+    /*
+     * kemarid's status may not show the change yet, so its node inspects a
+     * current replica. If that is not possible, the status has to do.
+     */
     if (replica->current && member && member->responsive &&
         QUIETLY(KMR_CTL_CALL(change, replica->node, &request, &reply)) == 0) {
         return reply.text;
@@ -54,7 +58,7 @@ static const char *find_change(const struct kmr_ctl_vm *vm,
 kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
 {
     const char *changed_node = NULL;
-    const char *other_node = NULL;
+    const char *other_node = NULL; /* Its replica is current and unchanged. */
     const char *change = NULL;
 
     /* Without a resource, the record may be that of an earlier VM. */
@@ -74,6 +78,7 @@ kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
             change = text;
         }
     }
+    /* A boot passes over a change only if another replica can boot. */
     if (!changed_node || !other_node) {
         return 0;
     }

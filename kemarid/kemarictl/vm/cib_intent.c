@@ -48,6 +48,7 @@ const xmlNode *kmr_ctl_intent_node_state(const xmlNode *node)
     return child_with(status(node), "uname", prop(node, "uname"));
 }
 
+/* A transient attribute overrides a permanent one. */
 static const char *node_attribute(const xmlNode *node, const char *name)
 {
     const char *set = "instance_attributes";
@@ -106,6 +107,7 @@ static const xmlNode *find_ref(const xmlNode *set, const xmlNode *primitive)
     return NULL;
 }
 
+/* An rsc-pattern applies to the ID of the outermost clone or group. */
 static bool matches_pattern(const char *pattern, const xmlNode *primitive)
 {
     const xmlNode *top = primitive;
@@ -114,9 +116,13 @@ static bool matches_pattern(const char *pattern, const xmlNode *primitive)
     while (!kmr_xml_is(top->parent, "resources")) {
         top = top->parent;
     }
-    return pattern[0] != '\0' &&
-           !g_regex_match_simple(pattern + inverted, prop(top, "id"), 0, 0) ==
-               inverted;
+    if (pattern[0] == '\0') {
+        return false;
+    }
+    bool matches =
+        g_regex_match_simple(pattern + inverted, prop(top, "id"), 0, 0);
+
+    return inverted ? !matches : matches;
 }
 
 /*
@@ -141,8 +147,10 @@ static const char *role_in(const xmlNode *constraint, const char *attr,
 
 /* ---- Locations ---- */
 
+/* What the location constraints say about a primitive on one node. */
 struct verdict {
-    bool banned, allowed;
+    bool banned;  /* One of them gives it -INFINITY. */
+    bool allowed; /* The cluster is symmetric, or one of them opts it in. */
 };
 
 /* `scored` is an <rsc_location> with a node, or one of its rules. */
@@ -201,16 +209,24 @@ static struct verdict judge(const xmlNode *primitive, bool promoted,
     return verdict;
 }
 
-/* An opt-in cluster that allows no node yet is unfinished, and no request. */
+/*
+ * In an opt-in cluster, a node that is not allowed counts as banned, but only
+ * if another one is allowed. Otherwise the configuration is merely unfinished.
+ */
 static bool is_banned(const xmlNode *primitive, bool promoted,
                       const xmlNode *node)
 {
     struct verdict verdict = judge(primitive, promoted, node);
 
-    KMR_CTL_EACH_CHILD(other, verdict.allowed ? NULL : node->parent) {
-        verdict.banned |= judge(primitive, promoted, other).allowed;
+    if (verdict.banned || verdict.allowed) {
+        return verdict.banned;
     }
-    return verdict.banned;
+    KMR_CTL_EACH_CHILD(other, node->parent) {
+        if (judge(primitive, promoted, other).allowed) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool kmr_ctl_intent_excludes(const xmlNode *primitive, bool promoted,
@@ -224,6 +240,7 @@ bool kmr_ctl_intent_moves_from(const xmlNode *primitive, const xmlNode *node)
     KMR_CTL_EACH_CHILD(location, section(node, "constraints")) {
         const xmlNode *rule = kmr_xml_child(location, "rule");
 
+        /* `crm_resource --move` gives its constraint this prefix. */
         if (!g_str_has_prefix(prop(location, "id"), "cli-prefer-") ||
             !role_in(location, "role", primitive)) {
             continue;
@@ -246,6 +263,7 @@ bool kmr_ctl_intent_moves_from(const xmlNode *primitive, const xmlNode *node)
 
 /* ---- Tickets ---- */
 
+/* Returns true if the loss of the constraint's ticket ends that role. */
 static bool needs_ticket(const xmlNode *constraint, const xmlNode *primitive,
                          bool promoted)
 {
@@ -339,7 +357,10 @@ static bool is_listed(const GArray *list, struct kmr_ctl_requirement wanted)
     return false;
 }
 
-/* Appends the primitives below `parent` that `id` names, like `how`. */
+/*
+ * Appends each primitive below `parent` that `id` names, with the flags of
+ * `how`.
+ */
 static void require_below(GArray *list, const xmlNode *parent, const char *id,
                           struct kmr_ctl_requirement how)
 {
@@ -360,7 +381,11 @@ static void require_below(GArray *list, const xmlNode *parent, const char *id,
     }
 }
 
-/* `state` is the role or the action that the constraint asks of `ref`. */
+/*
+ * Appends the primitives that the attribute `attr` of `ref` names. `state` is
+ * the role or the action that the constraint asks of them. One that only has to
+ * stop or be demoted is no requirement.
+ */
 static void require(GArray *list, const xmlNode *ref, const char *attr,
                     const char *state, struct kmr_ctl_requirement how)
 {
@@ -409,6 +434,7 @@ static void require_sets(GArray *list, const xmlNode *constraint, bool order,
     }
 }
 
+/* Only a symmetrical order stops a resource together with its predecessor. */
 static bool is_mandatory_order(const xmlNode *order)
 {
     const char *kind = prop(order, "kind");
@@ -450,6 +476,10 @@ static void require_by_colocation(GArray *list, const xmlNode *colocation,
     require_sets(list, colocation, false, from);
 }
 
+/*
+ * Appends what `from.primitive` requires. Each entry inherits the flags of
+ * `from`, so it is `colocated` only if no order lies on the way to it.
+ */
 static void require_directly(GArray *list, struct kmr_ctl_requirement from)
 {
     const xmlNode *primitive = from.primitive;

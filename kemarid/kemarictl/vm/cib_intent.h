@@ -19,9 +19,9 @@
 /* A primitive without which Pacemaker does not run another. */
 struct kmr_ctl_requirement {
     const xmlNode *primitive;
-    bool promoted;
+    bool promoted;  /* It must be promoted, and not only started. */
     bool colocated; /* It must be on the same node. */
-    bool is_vms;    /* It is another VM, or only that VM requires it. */
+    bool is_vms;    /* It is another VM, or is required by way of one. */
 };
 
 /* Returns the <node_state> of `node`, or NULL. */
@@ -30,7 +30,10 @@ const xmlNode *kmr_ctl_intent_node_state(const xmlNode *node);
 /* Returns when `node` was told to shut down, in Unix time, or 0. */
 gint64 kmr_ctl_intent_shutdown_time(const xmlNode *node);
 
-/* Returns true if Pacemaker must leave `primitive` on `node` as it is. */
+/*
+ * Returns true if Pacemaker must leave `primitive` on `node` as it is. NULL
+ * stands for an orphan, which the configuration no longer has.
+ */
 bool kmr_ctl_intent_is_unmanaged(const xmlNode *primitive, const xmlNode *node);
 
 /* Returns true if standby mode or a location constraint rules `node` out. */
@@ -43,7 +46,11 @@ bool kmr_ctl_intent_moves_from(const xmlNode *primitive, const xmlNode *node);
 /* Returns the earliest expiry of its tickets, in Unix time, or 0 for none. */
 gint64 kmr_ctl_intent_ticket_expiry(const xmlNode *primitive);
 
-/* Returns KMR_END_DISABLED, KMR_END_TICKET, KMR_END_NOWHERE or KMR_END_NONE. */
+/*
+ * Returns why `primitive` is meant to run on no node: KMR_END_DISABLED,
+ * KMR_END_TICKET, or KMR_END_NOWHERE if all nodes are in standby mode or all
+ * are banned. Otherwise it returns KMR_END_NONE.
+ */
 enum kmr_end kmr_ctl_intent_end(const xmlNode *primitive, bool promoted);
 
 /*

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Evaluates Pacemaker's rules and attribute sets. See cib_rule.h. */
+/*
+ * Reads the CIB as Pacemaker does: its booleans, roles, scores and durations,
+ * its rules, and its attribute sets. See cib_rule.h.
+ */
 #include "kemarictl/vm/cib_rule.h"
 
 #include <limits.h>
@@ -23,6 +26,7 @@ const xmlNode *kmr_ctl_cib_resolve(const xmlNode *element)
 {
     const char *id = kmr_ctl_cib_prop(element, "id-ref");
 
+    /* A quote would break the XPath, and no valid ID has one. */
     return id[0] == '\0' || strchr(id, '\'')
                ? element
                : kmr_xml_findf(element, "//%s[@id='%s']", element->name, id);
@@ -118,7 +122,10 @@ static const char *permanent_attribute(const xmlNode *node, const char *name)
     return NULL;
 }
 
-/* Returns false if the administrator has given no node the attribute. */
+/*
+ * Gets a node's attribute, or NULL if only other nodes have it. Returns false
+ * if the administrator has given it to no node, so that it is undecided.
+ */
 static bool get_attribute(const xmlNode *node, const char *name,
                           const char **ret_value)
 {
@@ -139,7 +146,8 @@ static bool get_attribute(const xmlNode *node, const char *name,
     return known;
 }
 
-static bool compares(const char *operation, int order)
+/* `order` is like the result of strcmp(). "lt" also matches "lte". */
+static bool order_satisfies(const char *operation, int order)
 {
     return (order < 0 && strncmp(operation, "lt", 2) == 0) ||
            (order > 0 && strncmp(operation, "gt", 2) == 0) ||
@@ -165,12 +173,14 @@ static bool attribute_holds(const xmlNode *expression,
     const char *source = kmr_ctl_cib_prop(expression, "value-source");
     const char *wanted = kmr_ctl_cib_prop(expression, "value"), *value;
 
+    /* Versions, and values from a resource's parameters, are not evaluated. */
     if (!scope->node || strcmp(type, "version") == 0 ||
         (source[0] != '\0' && strcmp(source, "literal") != 0) ||
         !get_attribute(scope->node, kmr_ctl_cib_prop(expression, "attribute"),
                        &value)) {
         return scope->undecided;
     }
+    /* This is "defined" or "not_defined". */
     if (g_str_has_suffix(operation, "defined")) {
         return (value != NULL) == (strcmp(operation, "defined") == 0);
     }
@@ -181,9 +191,9 @@ static bool attribute_holds(const xmlNode *expression,
         double a = g_ascii_strtod(value, NULL);
         double b = g_ascii_strtod(wanted, NULL);
 
-        return compares(operation, (a > b) - (a < b));
+        return order_satisfies(operation, (a > b) - (a < b));
     }
-    return compares(operation, g_ascii_strcasecmp(value, wanted));
+    return order_satisfies(operation, g_ascii_strcasecmp(value, wanted));
 }
 
 /* ---- Dates ---- */
@@ -225,6 +235,7 @@ static bool date_spec_holds(const xmlNode *spec, GDateTime *now)
     for (size_t i = 0; i < G_N_ELEMENTS(fields); i++) {
         const char *range = kmr_ctl_cib_prop(spec, fields[i].name);
         char *rest;
+        /* A range is "N", "N-M" or "N-". An absent one allows any value. */
         long low = strtol(range, &rest, 10), high = low;
 
         if (rest[0] == '-') {

@@ -24,6 +24,7 @@
 
 /* ---- The parts ---- */
 
+/* Each source answers for some parts of a snapshot, and indexes `answers`. */
 enum source { CIB, MON, STATUS, SOURCE_COUNT };
 
 static const unsigned parts_of[SOURCE_COUNT] = {
@@ -37,8 +38,8 @@ struct kmr_ctl_cluster_answer {
     xmlDoc *doc;
     struct kmr_info_status *status;
     char *revision; /* of the CIB when Pacemaker answered, or NULL */
-    int err;
-    char *reason;
+    int err;        /* why there is no answer, or 0 */
+    char *reason;   /* the message for `err` */
 };
 
 static void clear_answer(void *block)
@@ -132,6 +133,7 @@ static kmr_err parse_xml(enum source source, const char *text, xmlDoc **ret_doc)
     g_autoptr(xmlDoc) doc = kmr_xml_parse(text, strlen(text));
     xmlNode *root = xmlDocGetRootElement(doc);
 
+    /* A query of only the configuration has no <cib>, so this adds one. */
     if (source == CIB && kmr_xml_is(root, "configuration")) {
         xmlNode *cib = xmlNewDocNode(doc, NULL, BAD_CAST "cib", NULL);
 
@@ -212,7 +214,10 @@ static void load_status(struct kmr_ctl_cluster *cluster, uint32_t timeout_ms)
 /* The process's last answers of Pacemaker. An update may find them current. */
 static struct kmr_ctl_cluster latest;
 
-/* crm_mon shows no version, so it gets that of the CIB beside it. */
+/*
+ * Marks the answers that were just loaded with the CIB's revision, and keeps
+ * them as `latest`. crm_mon shows none, so it gets that of the CIB beside it.
+ */
 static void note_revision(struct kmr_ctl_cluster *cluster, unsigned parts)
 {
     KMR_CTL_SCRATCH_SCOPE;
@@ -263,7 +268,10 @@ kmr_err kmr_ctl_cluster_load(struct kmr_ctl_cluster *cluster, unsigned parts)
     return kmr_ctl_cluster_require(cluster, parts);
 }
 
-/* Returns those of `parts` that have this `revision`, or any for NULL. */
+/*
+ * Returns those of `parts` that are loaded and have this `revision`, or any for
+ * NULL.
+ */
 static unsigned list_present(const struct kmr_ctl_cluster *cluster,
                              unsigned parts, const char *revision)
 {
@@ -289,9 +297,11 @@ kmr_err kmr_ctl_cluster_complete(struct kmr_ctl_cluster *cluster,
 
 kmr_err kmr_ctl_cluster_update(struct kmr_ctl_cluster *cluster, unsigned parts)
 {
+    /* Pacemaker's parts are current while the CIB's revision is the same. */
     unsigned watched = parts & ~KMR_CTL_CLUSTER_STATUS;
     const xmlNode *live = NULL;
 
+    /* An absent part is taken from this process's last answers. */
     for (enum source i = CIB; i < STATUS; i++) {
         if ((watched & parts_of[i]) && !cluster->answers[i] &&
             latest.answers[i]) {
@@ -306,6 +316,7 @@ kmr_err kmr_ctl_cluster_update(struct kmr_ctl_cluster *cluster, unsigned parts)
     unsigned stale =
         revision ? parts & ~list_present(cluster, watched, revision) : parts;
 
+    /* A load with the CIB notes the new revision itself. */
     if (stale & ANY_CIB) {
         return kmr_ctl_cluster_load(cluster, parts);
     }
@@ -365,7 +376,12 @@ kmr_err kmr_ctl_cluster_parse(struct kmr_ctl_cluster *cluster, const char *cib,
 
 /* ---- Changes of the configuration ---- */
 
-/* Returns a CIB with only `config`, as crm_diff needs it, to g_free(). */
+/*
+ * Returns a CIB with only `config`, as crm_diff needs it, to g_free().
+ *
+ * An editable copy keeps such a dump of its last committed state in the
+ * `_private` of its document. A commit is the difference from that.
+ */
 static char *dump(const xmlNode *config)
 {
     g_autoptr(xmlDoc) doc = kmr_xml_collect(config, ".", "cib");
@@ -398,6 +414,7 @@ kmr_err kmr_ctl_cluster_edit(const struct kmr_ctl_cluster *cluster,
     return 0;
 }
 
+/* Only `new` can come from stdin, so crm_diff reads `old` from a memfd. */
 static kmr_err make_patch(const char *old, const char *new, char **ret_patch)
 {
     /* crm_diff exits with 1 if it has printed a difference. */
@@ -462,6 +479,7 @@ kmr_err kmr_ctl_cluster_prepare(const struct kmr_ctl_cluster *cluster,
         return 0;
     }
     TRY(make_patch(config->doc->_private, edited, &patch));
+    /* The texts may differ although crm_diff finds no change. */
     if (!strchr(patch, '<')) {
         return 0;
     }
@@ -482,7 +500,11 @@ kmr_err kmr_ctl_cluster_apply(const char *patch)
     return 0;
 }
 
-/* Two commands that both add target-role would give one ID to two elements. */
+/*
+ * Applies `patch`, and fails with -ERESTART if Pacemaker rejects it after a
+ * change since the snapshot. For example, two commands that both add a
+ * target-role would give one ID to two elements.
+ */
 static kmr_err apply_to(const struct kmr_ctl_cluster *cluster,
                         const char *patch)
 {

@@ -16,7 +16,7 @@
 #define WAIT_MS 2000
 #define ERROR_MAX 150 /* bytes, which leaves room for the command */
 
-static bool has_begun;
+static bool has_begun; /* The running command's start is recorded. */
 static char *headline; /* of the running command, or NULL */
 
 /* Returns the person behind sudo, su or Cockpit, or NULL. */
@@ -28,6 +28,7 @@ static const char *login_name(void)
     guint64 uid;
 
     kmr_file_line(login, sizeof(login), "/proc/self/loginuid");
+    /* Without a login, the kernel's loginuid is G_MAXUINT32. */
     if (!g_ascii_string_to_unsigned(text ? text : login, 10, 0, G_MAXUINT32 - 1,
                                     &uid, NULL)) {
         return NULL;
@@ -38,7 +39,10 @@ static const char *login_name(void)
                 : kmr_ctl_text("user %u", (unsigned)uid);
 }
 
-/* A label that cannot be changed is no failed backup, and alerts nobody. */
+/*
+ * Returns the command's name for the history. `backup` also changes labels, but
+ * a failure of that is no failed backup, and must alert nobody.
+ */
 static const char *subject_of(const struct kmr_ctl_args *args)
 {
     if (strcmp(args->command->name, "backup") == 0 &&
@@ -49,6 +53,7 @@ static const char *subject_of(const struct kmr_ctl_args *args)
     return args->command->name;
 }
 
+/* systemd sets INVOCATION_ID in a unit, such as that of a timer. */
 static bool is_scheduled(void)
 {
     return !login_name() && getenv("INVOCATION_ID");
@@ -82,6 +87,7 @@ static const char *typed_line(const struct kmr_ctl_args *args)
     typed.options[count] = NULL;
     g_autofree char *line = kmr_ctl_command_line(&typed);
 
+    /* kmr_ctl_command_line() leaves the consent out. */
     return kmr_ctl_text("%s%s", line,
                         kmr_ctl_command_flag(args, "--accept-data-loss")
                             ? " --accept-data-loss"
@@ -107,6 +113,7 @@ static void record(const struct kmr_ctl_args *args, const char *vm,
     if (headline) {
         text = kmr_ctl_text("%s. %s", text, headline);
     }
+    /* The history treats a timer's routine work as a detail. */
     if (scheduled && strcmp(state, "started") == 0 &&
         (args->command->group == KMR_CTL_GROUP_BACKUP ||
          strcmp(args->command->name, "verify") == 0)) {
@@ -128,8 +135,10 @@ void kmr_ctl_command_log_begin(const struct kmr_ctl_args *args, const char *vm,
 void kmr_ctl_command_log_end(const struct kmr_ctl_args *args, const char *vm,
                              const char *error)
 {
-    if (has_begun || (error && strcmp(subject_of(args), "backup") == 0 &&
-                      !kmr_ctl_command_flag(args, "--dry-run"))) {
+    bool is_failed_backup = error && strcmp(subject_of(args), "backup") == 0 &&
+                            !kmr_ctl_command_flag(args, "--dry-run");
+
+    if (has_begun || is_failed_backup) {
         record(args, vm, error ? "failed" : "done", error);
     }
     has_begun = false;

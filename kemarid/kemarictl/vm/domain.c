@@ -23,7 +23,7 @@ static const struct kmr_ctl_domain *look_up(const char *vm)
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     struct kmr_ctl_domain *domain;
 
-    /* The status of a host must not depend on Pacemaker. */
+    /* The local cache comes first, so that `status` works without Pacemaker. */
     if (QUIETLY(kmr_ctl_domain_read_file(
             kmr_ctl_text(KMR_DOMXML_CACHE_DIR "%s.xml", vm), &domain)) == 0) {
         return domain;
@@ -39,8 +39,9 @@ const char *kmr_ctl_domain_name(const char *vm)
 {
     KMR_CTL_SCRATCH_SCOPE;
     g_autofree char *name = kmr_vm_id_name(vm);
-    const struct kmr_ctl_domain *domain =
-        kmr_vm_id_is_derived(vm) && strcmp(name, vm) == 0 ? look_up(vm) : NULL;
+    /* kmr_vm_id_name() returns the ID itself if it does not know the name. */
+    bool is_unknown = kmr_vm_id_is_derived(vm) && strcmp(name, vm) == 0;
+    const struct kmr_ctl_domain *domain = is_unknown ? look_up(vm) : NULL;
 
     return g_intern_string(domain ? domain->name : name);
 }

@@ -11,7 +11,7 @@
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/pacemaker.h"
 
-/* No VM has such names. */
+/* These name locks. No VM has such a name, so they block no VM's command. */
 #define LOCK_NAME "node/%s"
 #define CANCEL_NAME "cancel/%s"
 #define CANCEL_TIMEOUT_MS 60000u /* The drain may be asking Pacemaker. */

@@ -12,10 +12,14 @@
     "meta_attributes[.//rsc_expression[@type='VirtualDomain' or (not(@type)" \
     " and @provider='heartbeat')]]"
 
+/*
+ * The sources are read in Pacemaker's order of precedence. The first
+ * `overriding` settings come from stronger sources than the present one.
+ */
 struct listing {
     const xmlNode *config;
     struct kmr_ctl_former_setting **settings;
-    size_t overriding; /* So many of them come from a stronger source. */
+    size_t overriding;
 };
 
 static void begin_weaker_source(struct listing *listing)
@@ -23,6 +27,7 @@ static void begin_weaker_source(struct listing *listing)
     listing->overriding = kmr_info_count(listing->settings);
 }
 
+/* Appends a setting, unless a stronger one without a rule overrides it. */
 static void add(struct listing *listing, const char *prefix, const char *name,
                 const char *value, bool has_rule)
 {
@@ -121,6 +126,7 @@ static void add_resource(struct listing *listing, const xmlNode *resource)
     begin_weaker_source(listing);
 }
 
+/* Adds the defaults that would not apply to the clone in the same way. */
 static void add_defaults(struct listing *listing)
 {
     const xmlNode *op_defaults = kmr_xml_child(listing->config, "op_defaults");
@@ -132,7 +138,10 @@ static void add_defaults(struct listing *listing)
                                             ".//op_expression/@name='%s']",
                               action));
     }
-    /* A clone's guest gets only a part of this timeout, and in a demote. */
+    /*
+     * The general timeout of a stop counts, too. A clone's guest gets only a
+     * part of it for its shutdown, and does that in a demote.
+     */
     add_sets(listing, "op stop ", op_defaults,
              "meta_attributes[not(.//rsc_expression)]"
              "[.//op_expression/@name='stop']");
@@ -148,6 +157,7 @@ static bool matches(const char *pattern, const char *id)
     return g_regex_match_simple(pattern + inverts, id, 0, 0) != inverts;
 }
 
+/* Adds each location whose rsc-pattern matches only the former ID. */
 static void add_patterns(struct listing *listing, const char *former_id,
                          const char *clone_id)
 {
@@ -162,6 +172,7 @@ static void add_patterns(struct listing *listing, const char *former_id,
     }
 }
 
+/* Adds the ACLs that may name `former`, and what refers to a part of it. */
 static void add_references(struct listing *listing, const xmlNode *former)
 {
     KMR_XML_EACH(id, listing->config,

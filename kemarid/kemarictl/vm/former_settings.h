@@ -3,6 +3,8 @@
 #define KMR_KEMARICTL_VM_FORMER_SETTINGS_H
 
 /*
+ * Serves the adoption of a VirtualDomain resource, which a clone replaces.
+ *
  * Lists all that a resource is configured to do, wherever the CIB says it: in
  * the primitive, in its template, in defaults for its agent, or in an element
  * that names it in a way that constraints.h cannot translate.

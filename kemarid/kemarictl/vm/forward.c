@@ -41,7 +41,8 @@ KMR_CTL_TASK(forward, FORWARD_REQUEST, FORWARD_REPLY, .name = "forward",
 
 /* ---- The node that makes the backup ---- */
 
-static int run(const char *path, const char **args)
+/* Returns the exit status. The output goes to files in the directory `path`. */
+static int run_backup(const char *path, const char **args)
 {
     g_autoptr(GStrvBuilder) builder = g_strv_builder_new();
     KMR_CTL_FD_AUTO int out = QUIETLY(kmr_ctl_root_dir_create(path, "stdout"));
@@ -73,7 +74,7 @@ static int run(const char *path, const char **args)
 static void supervise(const char *path, const char **args)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = LINGER_MS };
-    g_autofree char *status = g_strdup_printf("%d", run(path, args));
+    g_autofree char *status = g_strdup_printf("%d", run_backup(path, args));
 
     QUIETLY(kmr_ctl_root_dir_write(path, STATUS, status));
     while (kmr_ctl_wait_next(&wait) && access(path, F_OK) == 0) {
@@ -82,8 +83,11 @@ static void supervise(const char *path, const char **args)
     kmr_ctl_root_dir_remove(KMR_CTL_RUN_DIR, strrchr(path, '/') + 1);
 }
 
-/* kemarid kills the process group of a task that has ended. */
-static kmr_err start(const char *path, const char **args)
+/*
+ * kemarid kills the process group of a task that has ended, so the supervisor
+ * gets its own session. It inherits the lock, which shows that it is alive.
+ */
+static kmr_err start_supervisor(const char *path, const char **args)
 {
     TRY(kmr_ctl_root_dir_make(path));
 
@@ -138,6 +142,10 @@ static const char **list_args(const struct forward_request *request)
     return args;
 }
 
+/*
+ * The first request starts the backup. Each further one gets the next output,
+ * or the exit status once all output is fetched, or nothing after QUIET_MS.
+ */
 static kmr_err forward_run(const struct forward_request *request,
                            struct forward_reply *reply)
 {
@@ -150,10 +158,13 @@ static kmr_err forward_run(const struct forward_request *request,
         return kmr_ctl_fail(-EINVAL, "invalid ID");
     }
     if (request->has_args) {
-        return start(path, list_args(request));
+        return start_supervisor(path, list_args(request));
     }
     while (kmr_ctl_wait_next(&wait)) {
-        /* In this order, no output can follow the status. */
+        /*
+         * These are read before the output. So if they show that the backup has
+         * ended, the output that is read next is complete.
+         */
         bool alive = is_supervised(path);
         g_autofree char *status = QUIETLY(kmr_ctl_root_dir_read(path, STATUS));
 
@@ -193,6 +204,7 @@ static kmr_err follow(const char *node, const char *id, int *ret_status)
     struct forward_request request = { .id = id };
     int err = 0;
 
+    /* -ESRCH says that the backup was killed. Any other error is retried. */
     while (err != -ESRCH && kmr_ctl_wait_next(&wait)) {
         KMR_CTL_SCRATCH_SCOPE;
         struct forward_reply reply;

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Has the table of a VirtualDomain resource's settings. See inheritance.h. */
+/*
+ * Passes a VirtualDomain resource's settings on to the clone, by one table, and
+ * reports those that are lost. See inheritance.h.
+ */
 #include "kemarictl/vm/inheritance.h"
 
 #include <errno.h>
@@ -15,6 +18,7 @@
 #define TIMEOUT_MAX_S 3600u /* Kemari's agent accepts no more. */
 #define DESTROY_S 5u /* VirtualDomain keeps this of its timeout for the kill. */
 
+/* The clone that gets the settings, and its VM. */
 struct heir {
     xmlNode *clone;
     const char *vm;
@@ -44,7 +48,10 @@ static const char *copy_description(
     return NULL;
 }
 
-/* The agent itself blocks a failed demote, unless that has an on-fail. */
+/*
+ * Keeps on-fail=block for the stop. The demote needs no copy: the agent itself
+ * blocks a failed one, unless that has an on-fail.
+ */
 static const char *copy_block(const struct heir *heir,
                               const struct kmr_ctl_former_setting *setting)
 {
@@ -71,6 +78,7 @@ static void raise_timeout(const struct heir *heir, const char *action,
 static const char *keep_timeout(const struct heir *heir,
                                 const struct kmr_ctl_former_setting *setting)
 {
+    /* The key is "op ACTION timeout". */
     g_auto(GStrv) words = g_strsplit(setting->key, " ", -1);
     unsigned seconds = kmr_ctl_cib_seconds(setting->value);
     /* It is the promotion that boots the guest. */
@@ -83,7 +91,10 @@ static const char *keep_timeout(const struct heir *heir,
     return NULL;
 }
 
-/* A demote or a stop shuts the guest down, within 75% of its timeout. */
+/*
+ * A demote or a stop shuts the guest down, within 75% of its timeout. So both
+ * get 4/3 of the former timeout, rounded up.
+ */
 static const char *keep_shutdown_time(
     const struct heir *heir, const struct kmr_ctl_former_setting *setting)
 {
@@ -104,8 +115,9 @@ static const char *keep_shutdown_time(
 }
 
 /*
- * Pacemaker would count it for each instance, and so on all hosts, although
- * only two have a QEMU. Other resources would then be stopped for lack of room.
+ * Pacemaker would count a utilization for each instance, and so on all hosts,
+ * although only two have a QEMU. Other resources would then be stopped for lack
+ * of room.
  */
 static const char *drop_utilization(const struct heir *heir,
                                     const struct kmr_ctl_former_setting *)
@@ -126,8 +138,9 @@ static const char *drop_utilization(const struct heir *heir,
 #define FAILURES "kemarid itself takes over from a guest that fails"
 
 /*
- * The first row whose pattern matches decides. With only a pattern, Kemari does
- * the same in its own way.
+ * The first row whose pattern matches a setting's key (former_settings.h)
+ * decides, and the last one matches all. With only a pattern, Kemari does the
+ * same in its own way.
  */
 static const struct row {
     const char *pattern;

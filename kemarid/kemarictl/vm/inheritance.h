@@ -4,7 +4,8 @@
 
 /*
  * Decides what becomes of each setting of a VirtualDomain resource when a clone
- * replaces it. A setting is kept, or it is named, or it refuses the adoption.
+ * replaces it. A setting is kept, or its loss is reported, or it prevents the
+ * adoption.
  */
 
 #include <libxml/tree.h>

@@ -110,7 +110,7 @@ static bool has_ended(const char *uuid)
 static void add_domain(const char *uuid, const char *option,
                        struct kmr_ctl_neighbor ***list)
 {
-    /* An operand would be taken for a VM's ID. */
+    /* kmr_ctl_program_virsh() would take a bare operand for a VM's ID. */
     const char *word = kmr_ctl_text("--domain=%s", uuid);
     struct kmr_ctl_neighbor neighbor = {};
     g_autofree char *xml = NULL, *error = NULL;

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Finds, fetches and publishes a VM's UEFI variables. nvram_copy.h describes
- * the labels and the nodes' side.
+ * Finds, fetches and publishes a VM's UEFI variables. The original is the
+ * <nvram> file of the owner, which is the node where the guest ran last. To
+ * publish it is to give each online node a copy with a newer label.
+ * nvram_copy.h describes the labels and the nodes' side.
  *
  * A VM runs and boots only with a majority of the nodes, so a boot meets a node
  * that has got the last published copy.
@@ -26,7 +28,7 @@ struct session {
     const char *vm, *uuid;
     const char *node, *path; /* this node, and its file of the variables */
     long long generation;    /* of the ownership record */
-    bool boots;
+    bool boots; /* kemarid is about to boot the guest on this node. */
 
     /* begin() sets these. */
     const char **nodes;                /* those that are online, and not hung */
@@ -77,7 +79,10 @@ static kmr_err begin(struct session *session, int *lock)
     TRY(KMR_CTL_CALL_EACH(nvram, session->nodes, &request, &answers));
     KMR_INFO_EACH(answer, answers) {
         const struct kmr_info_nvram_label *label = &answer->reply.label;
-        /* A boot has the newest generation, so that label's record is lost. */
+        /*
+         * A boot has the newest generation. So a label with a higher one
+         * belongs to an ownership record that was lost, and does not count.
+         */
         bool is_lost =
             session->boots && label->generation > session->generation;
 
@@ -95,6 +100,7 @@ static kmr_err begin(struct session *session, int *lock)
     return 0;
 }
 
+/* Returns true if a later owner of the VM has published its variables. */
 static bool is_superseded(const struct session *session)
 {
     return session->label.generation > session->generation;
@@ -122,7 +128,10 @@ static void advance_label(struct session *session, const char *owner)
     };
 }
 
-/* Stores a copy with the session's label on the nodes. */
+/*
+ * Stores a copy with the session's label on the nodes, piece by piece. A boot
+ * also replaces a newer label, which begin() has found to be lost.
+ */
 static kmr_err store(const struct session *session, const char *image)
 {
     size_t size = strlen(image), at = 0;
@@ -184,9 +193,13 @@ KMR_CTL_TASK(publish_nvram, PUBLISH_REQUEST, KMR_CTL_NO_FIELDS,
 static kmr_err publish_nvram_run(const struct publish_nvram_request *request,
                                  struct publish_nvram_reply *)
 {
-    struct session session = { request->vm, request->uuid, kmr_ctl_task_node(),
-                               request->path,
-                               .generation = request->generation };
+    struct session session = {
+        .vm = request->vm,
+        .uuid = request->uuid,
+        .node = kmr_ctl_task_node(),
+        .path = request->path,
+        .generation = request->generation,
+    };
     KMR_CTL_FD_AUTO int lock = -1;
 
     TRY(begin(&session, &lock));
@@ -292,7 +305,11 @@ static kmr_err fetch_only_version(const struct session *session)
 static kmr_err fetch_original(const struct session *session, const char *owner)
 {
     const struct kmr_info_nvram_label *label = &session->label;
-    /* An administrator may have changed the definition, or made a file. */
+    /*
+     * The owner's file is at the label's path. But if this node is the owner, a
+     * file at the defined path wins: an administrator may have changed the
+     * definition, or made that file.
+     */
     bool renamed = strcmp(owner, session->node) == 0 &&
                    g_file_test(session->path, G_FILE_TEST_EXISTS);
     const char *path =
@@ -319,10 +336,12 @@ static kmr_err fetch(const struct session *session)
             return err;
         }
     }
+    /* On shared storage, this node's file is the original. */
     if ((!label->has_shared || label->shared) &&
         kmr_ctl_nvram_file_is_shared(session->path)) {
         return 0;
     }
+    /* An empty digest says that the guest has had no variables yet. */
     if (label->has_digest) {
         return *label->digest
                    ? install(session, session->keeper, NULL, label->digest)
@@ -368,8 +387,10 @@ static kmr_err boot(struct session *session, const char *previous, bool forced)
      */
     if (!label->present ||
         (*previous && !kmr_info_contains(label->nodes, previous))) {
-        advance_label(session,
-                      session->reused && !label->present ? "" : previous);
+        /* With a reused name, `previous` may have run the earlier VM. */
+        bool is_new_vm = session->reused && !label->present;
+
+        advance_label(session, is_new_vm ? "" : previous);
         TRY(store(session, ""));
     }
 
@@ -392,9 +413,14 @@ static kmr_err boot_nvram_run(const struct boot_nvram_request *request,
         return 0;
     }
 
-    struct session session = { request->vm,         domain->uuid,
-                               kmr_ctl_task_node(), domain->nvram,
-                               request->generation, .boots = true };
+    struct session session = {
+        .vm = request->vm,
+        .uuid = domain->uuid,
+        .node = kmr_ctl_task_node(),
+        .path = domain->nvram,
+        .generation = request->generation,
+        .boots = true,
+    };
 
     return explain(&session,
                    boot(&session, request->previous, request->forced));
@@ -402,6 +428,7 @@ static kmr_err boot_nvram_run(const struct boot_nvram_request *request,
 
 /* ---- Stopped VMs ---- */
 
+/* Publishes the local file of a stopped VM, with `fetches` after a fetch. */
 static kmr_err update(struct session *session, bool fetches)
 {
     KMR_CTL_FD_AUTO int lock = -1;
@@ -427,8 +454,13 @@ static kmr_err update_stopped(const struct kmr_ctl_vm *vm, bool fetches)
         return 0;
     }
 
-    struct session session = { vm->name, domain->uuid, vm->node, domain->nvram,
-                               .generation = vm->generation };
+    struct session session = {
+        .vm = vm->name,
+        .uuid = domain->uuid,
+        .node = vm->node,
+        .path = domain->nvram,
+        .generation = vm->generation,
+    };
     int err = update(&session, fetches);
 
     return fetches ? explain(&session, err) : err;

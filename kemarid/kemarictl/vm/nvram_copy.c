@@ -89,6 +89,10 @@ static kmr_err write_file(const char *name, const char *text)
     return err ? kmr_ctl_error_file("write", name, err) : 0;
 }
 
+/*
+ * Collects the pieces in VM.nvram.part. With the last one, it checks the
+ * digest, and replaces the copy that has the label `old`.
+ */
 static kmr_err store(const struct nvram_request *request,
                      const struct kmr_info_nvram_label *old)
 {
@@ -115,8 +119,11 @@ static kmr_err store(const struct nvram_request *request,
     if (strcmp(next.label.digest, kmr_ctl_nvram_copy_digest(next.image)) != 0) {
         return kmr_ctl_fail(-EIO, "the copy is incomplete");
     }
-    if (!request->force && strcmp(old->uuid, next.label.uuid) == 0 &&
-        !kmr_ctl_nvram_copy_is_older(old, &next.label)) {
+
+    bool is_outdated = strcmp(old->uuid, next.label.uuid) == 0 &&
+                       !kmr_ctl_nvram_copy_is_older(old, &next.label);
+
+    if (is_outdated && !request->force) {
         return 0;
     }
 

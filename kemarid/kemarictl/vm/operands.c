@@ -101,7 +101,7 @@ static const char *option(const char *line, const char *prefix)
     return value;
 }
 
-/* These releases have stored only the command lines. */
+/* These releases have stored only the command lines, so this parses them. */
 static void derive(struct kmr_ctl_unfinished *record)
 {
     const char *command = record->command, *finish = record->finish;
@@ -127,6 +127,7 @@ static void derive(struct kmr_ctl_unfinished *record)
 void kmr_ctl_operands_read(const xmlNode *template,
                            struct kmr_ctl_unfinished *record)
 {
+    /* Without the right digest, any operands belong to an earlier record. */
     if (g_strcmp0(get(template, "digest"), digest(template)) != 0) {
         derive(record);
         return;

@@ -52,7 +52,11 @@ static char *digest_of(const GPtrArray *parts)
     return g_strndup(g_checksum_get_string(sum), DIGEST_LENGTH);
 }
 
-/* Adds the name of each of the `parts` that `others` lacks to the `words`. */
+/*
+ * Appends the element name of each of the `parts` that `others` lacks to
+ * `words`, which begins with a digest. It has each name once, and at most
+ * NAMES_MAX of them.
+ */
 static void add_names(GString *words, const GPtrArray *parts, GPtrArray *others)
 {
     for (unsigned i = 0; i < parts->len; i++) {
@@ -76,7 +80,11 @@ kmr_err kmr_ctl_pending_edit_note(xmlNode *config, const char *vm,
     g_autoptr(GPtrArray) old = list_parts(old_xml), new = list_parts(new_xml);
     g_autofree char *before = digest_of(old), *after = digest_of(new);
     const char *noted = kmr_ctl_vm_resource_note(config, vm, ATTRIBUTE);
-    /* After an edit was taken back, its names no longer apply. */
+    /*
+     * An earlier note has the digest of what the guest has booted. If that is
+     * `old_xml`, all earlier edits were taken back, and their names are
+     * dropped.
+     */
     g_autoptr(GString) value = g_string_new(
         *noted && !g_str_has_prefix(noted, before) ? noted : before);
 
@@ -107,6 +115,7 @@ char *kmr_ctl_pending_edit_find(const xmlNode *config, const char *vm)
     if (strcmp(words[0], digest) == 0) {
         return NULL;
     }
+    /* If no part is new or gone, only their order differs. */
     return words[1] ? g_strjoinv(", ", words + 1)
                     : g_strdup("the order of the devices");
 }

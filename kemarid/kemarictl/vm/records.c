@@ -25,7 +25,17 @@
 #define SETTLE_TIMEOUT_MS 60000u
 #define LOCK_TIMEOUT_MS 10000u
 
-/* `op` is "check", "unused", "forget", "rename" or "accept". */
+/*
+ * The `op` is one of:
+ *
+ *   check   Fails while `vm` is busy. Prepares for a rename `to`, if given.
+ *   unused  Fails if a record or a libvirt domain has the name `vm`.
+ *   forget  Deletes the records, and the files named after `resource`.
+ *   rename  Gives the records to the VM `to`, with the resource `resource`.
+ *   accept  Deletes the history, so that the images of `xml` count as new.
+ *
+ * `known` says that the node's kemarid has had the VM in its memory.
+ */
 #define RECORDS_REQUEST(X, OPTIONAL) \
     X(op, TEXT)                      \
     X(vm, TEXT)                      \
@@ -43,7 +53,10 @@ enum {
     RESOURCE = 1 << 2, /* It is named after the resource. */
 };
 
-/* A pattern would also match the files of a VM whose name is longer. */
+/*
+ * These are all files that a node may have for a VM. A pattern would also match
+ * those of a VM whose name is longer.
+ */
 static const struct file {
     const char *prefix, *suffix;
     unsigned flags;
@@ -125,9 +138,13 @@ static bool has_images(const char *vm)
            kmr_ctl_replica_history_find_disk(&history);
 }
 
-/* Sends "undefine VM" to kemarid, and notes in `reply` if that knew the VM. */
-static kmr_err tell(const char *vm, const char *first, const char *second,
-                    struct records_reply *reply)
+/*
+ * Sends "undefine VM" with up to two options (kemarid/README.md) to kemarid,
+ * and notes in `reply` if that knew the VM. Returns EX_TEMPFAIL while the VM is
+ * busy.
+ */
+static kmr_err send_undefine(const char *vm, const char *first,
+                             const char *second, struct records_reply *reply)
 {
     json_auto_t *json = NULL;
 
@@ -142,7 +159,7 @@ static kmr_err forget_here(const struct records_request *request,
 {
     bool keep = has_images(request->vm);
 
-    TRY(tell(request->vm, keep ? NULL : "--history", NULL, reply));
+    TRY(send_undefine(request->vm, keep ? NULL : "--history", NULL, reply));
     if (kmr_text_is_name(request->resource)) {
         TRY(delete_files(request->resource, RESOURCE, 0));
     }
@@ -154,10 +171,12 @@ static kmr_err delete_history(const char *vm)
     if (!kmr_ctl_records_has_history(vm)) {
         return 0;
     }
-    TRY(tell(vm, "--dry-run", "--history", &(struct records_reply){}));
+    /* With these options, kemarid keeps the VM, but drops its mismatches. */
+    TRY(send_undefine(vm, "--dry-run", "--history", &(struct records_reply){}));
     return delete_files(vm, HISTORY, 0);
 }
 
+/* Keeps the history under another name if it is not of `domain`'s images. */
 static kmr_err spare_other_images(const char *vm,
                                   const struct kmr_ctl_domain *domain)
 {
@@ -189,7 +208,10 @@ static kmr_err accept_here(const struct records_request *request)
     return delete_history(request->vm);
 }
 
-/* kemarid inspects the replica when it gets the record, so the files lead. */
+/*
+ * kemarid inspects the replica when it gets the new name's record, so the files
+ * are renamed first.
+ */
 static kmr_err rename_here(const struct records_request *request,
                            struct records_reply *reply)
 {
@@ -206,15 +228,16 @@ static kmr_err rename_here(const struct records_request *request,
         }
     }
     kmr_file_sync(STATE_DIR);
-    return tell(request->vm, kmr_ctl_text("copy=%s", request->to),
-                kmr_ctl_text("resource=%s", request->resource), reply);
+    return send_undefine(request->vm, kmr_ctl_text("copy=%s", request->to),
+                         kmr_ctl_text("resource=%s", request->resource), reply);
 }
 
 static kmr_err check_unused_here(const char *vm, struct records_reply *reply)
 {
     struct kmr_ctl_local_domain domain = {};
-    int err = tell(vm, "--dry-run", NULL, reply);
+    int err = send_undefine(vm, "--dry-run", NULL, reply);
 
+    /* A positive result is kemarid's refusal, as for a VM that is busy. */
     if (err > 0 || reply->known || kmr_ctl_records_has_history(vm)) {
         return kmr_ctl_fail(-EEXIST,
                             "an earlier VM %s has left records; delete "
@@ -249,8 +272,9 @@ static kmr_err records_run(const struct records_request *request,
     if (strcmp(request->op, "unused") == 0) {
         return check_unused_here(request->vm, reply);
     }
-    return tell(request->vm, "--dry-run", kmr_ctl_text("copy=%s", request->to),
-                reply);
+    /* This is "check". */
+    return send_undefine(request->vm, "--dry-run",
+                         kmr_ctl_text("copy=%s", request->to), reply);
 }
 
 /* ---- All nodes ---- */
@@ -274,8 +298,8 @@ kmr_err kmr_ctl_records_check_nodes(const struct kmr_ctl_vm *vm)
  * Runs `op` on all nodes, and again while one is busy. A kemarid that restarts
  * may learn a forgotten VM again, so that ends only when none has known it.
  */
-static kmr_err run(const struct kmr_ctl_vm *vm, const char *op,
-                   struct records_request request)
+static kmr_err run_on_all(const struct kmr_ctl_vm *vm, const char *op,
+                          struct records_request request)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = SETTLE_TIMEOUT_MS };
     const char *busy = NULL;
@@ -311,7 +335,7 @@ static kmr_err run(const struct kmr_ctl_vm *vm, const char *op,
 
 kmr_err kmr_ctl_records_check_unused(const struct kmr_ctl_vm *vm)
 {
-    return run(vm, "unused", (struct records_request){});
+    return run_on_all(vm, "unused", (struct records_request){});
 }
 
 /* Returns the ID that the resource had, or "" if another has it by now. */
@@ -359,11 +383,11 @@ kmr_err kmr_ctl_records_forget(const struct kmr_ctl_vm *vm)
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster now = {};
     struct records_request request = {};
 
-    TRY(run(vm, "check", request));
+    TRY(run_on_all(vm, "check", request));
     TRY(kmr_ctl_cluster_load(&now, KMR_CTL_CLUSTER_CIB));
     request.resource = former_id(vm, now.config);
     clear_status(now.cib, vm->name, request.resource);
-    return run(vm, "forget", request);
+    return run_on_all(vm, "forget", request);
 }
 
 kmr_err kmr_ctl_records_rename(const struct kmr_ctl_vm *vm, const char *to,
@@ -371,8 +395,8 @@ kmr_err kmr_ctl_records_rename(const struct kmr_ctl_vm *vm, const char *to,
 {
     struct records_request request = { .to = to, .resource = resource };
 
-    TRY(run(vm, "check", request));
-    TRY(run(vm, "rename", request));
+    TRY(run_on_all(vm, "check", request));
+    TRY(run_on_all(vm, "rename", request));
     return kmr_ctl_records_forget(vm);
 }
 
@@ -381,11 +405,12 @@ kmr_err kmr_ctl_records_accept_images(const struct kmr_ctl_vm *vm,
 {
     struct records_request request = { .vm = vm->name, .xml = xml };
 
+    /* An ownership record exists, and decides instead of the histories. */
     if (vm->generation > 0) {
         return vm->replicated ? kmr_ctl_vm_choose_replica(vm) : 0;
     }
     /* The history of another host's deleted image would block the boot. */
     return QUIETLY(kmr_ctl_records_check_nodes(vm)) == 0
-               ? run(vm, "accept", request)
+               ? run_on_all(vm, "accept", request)
                : accept_here(&request);
 }

@@ -29,7 +29,10 @@ static kmr_err test_file(const xmlNode *, const char *path)
     return 0;
 }
 
-/* QEMU or libvirt creates the file. libvirt also creates its directories. */
+/*
+ * QEMU or libvirt creates this file, so only its directory must exist. libvirt
+ * also creates its own directories.
+ */
 static kmr_err test_directory(const xmlNode *, const char *path)
 {
     g_autofree char *directory = g_path_get_dirname(path);
@@ -103,7 +106,10 @@ static kmr_err test_network(const xmlNode *reference, const char *name)
                   : 0;
 }
 
-/* A filter can include others, and libvirt refuses a loop among them. */
+/*
+ * A filter can include others. libvirt refuses a loop among them, so the
+ * recursion ends.
+ */
 static kmr_err test_filter(const xmlNode *, const char *name)
 {
     const xmlNode *filter = NULL;

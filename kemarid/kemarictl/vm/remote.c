@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Declares the tasks that only pass a request on; see remote.h. */
+/*
+ * Passes a request on to another node's kemarid or libvirt, and finds an
+ * address for bulk data; see remote.h.
+ */
 #include "kemarictl/vm/remote.h"
 
 #include <errno.h>

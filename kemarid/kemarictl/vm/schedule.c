@@ -19,7 +19,10 @@
 /* In a copy of the CIB, this attribute has the score that a start will set. */
 #define BOOT_SCORE "kemari-boot-score-"
 #define CONSTRAINTS "/cib/configuration/constraints"
-/* Without a preferred location, an opt-in cluster would run nothing. */
+/*
+ * This matches each constraint but a preferred location. Those are never
+ * dropped for a trial, because an opt-in cluster would then run nothing.
+ */
 #define RESTRICTS \
     "self::*[not(self::rsc_location) or .//@score[starts-with(., '-')]]"
 
@@ -210,6 +213,7 @@ static struct kmr_ctl_fate read_fate(xmlNode **answers, const xmlNode *instance)
         fate.restarts |= restarts(answer, id);
         after = list_nodes(answer, AFTER, id);
     }
+    /* If no instance leaves its node, the primitive counts as staying. */
     fate.from = first_without(before, after);
     fate.to = first_without(after, before);
     if (before && !*fate.from) {
@@ -267,6 +271,7 @@ static void follow_transition(xmlNode *cib, const xmlNode *answer)
             /* A guest that has booted or moved has no standby for a while. */
             kmr_ctl_schedule_set_running(cib, id, node, "");
         } else if (started && *score) {
+            /* An instance that has started offers to boot the guest. */
             set_attribute(state, kmr_ctl_text("master-%s", id), score);
         }
     }
@@ -305,6 +310,7 @@ kmr_err kmr_ctl_schedule_settle(xmlNode **cib, struct kmr_ctl_fate ***ret_fates)
 kmr_err kmr_ctl_schedule_get(const xmlNode *cib,
                              struct kmr_ctl_fate ***ret_fates)
 {
+    /* This replaces only the temporary pointer, so `cib` stays as it is. */
     return kmr_ctl_schedule_settle(&(xmlNode *){ (xmlNode *)cib }, ret_fates);
 }
 
@@ -359,6 +365,7 @@ const char *kmr_ctl_schedule_blame(const xmlNode *cib, const char *id,
                                    kmr_ctl_schedule_goal *goal)
 {
     g_autoptr(GPtrArray) ids = list_suspects(cib, id);
+    /* Dropping `missed` suspects is too few, and `reached` is enough. */
     unsigned missed = 0, reached = ids->len + 1;
 
     while (missed + 1 < reached) {

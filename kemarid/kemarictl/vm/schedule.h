@@ -5,6 +5,9 @@
 /*
  * Asks Pacemaker's scheduler what it would do with a CIB, by crm_simulate(8).
  * Each `cib` is a whole <cib>, with its status. All results are scratch values.
+ *
+ * kemarid steers Pacemaker by the promotion scores of a VM's clone. So a
+ * question sets those scores as kemarid would.
  */
 
 #include "kemarictl/vm/cluster.h"
@@ -55,7 +58,10 @@ kmr_err kmr_ctl_schedule_settle(xmlNode **cib,
 const struct kmr_ctl_fate *kmr_ctl_schedule_fate(struct kmr_ctl_fate **fates,
                                                  const char *id);
 
-/* These judge a fate: it runs afterwards, and it does so without a restart. */
+/*
+ * A goal tests a fate. A primitive `runs` if it has a node afterwards, and
+ * `survives` if it also gets there without a restart.
+ */
 typedef bool kmr_ctl_schedule_goal(const struct kmr_ctl_fate *fate);
 kmr_ctl_schedule_goal kmr_ctl_schedule_runs, kmr_ctl_schedule_survives;
 

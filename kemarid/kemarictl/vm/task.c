@@ -52,13 +52,19 @@ GPtrArray *kmr_ctl_task_pool(void)
 
 /* ---- The node that runs a task ---- */
 
-/* A kemarid of release 0.3 starts each task on all nodes. */
+/*
+ * Returns true if the task is meant for this node. A kemarid of release 0.3
+ * starts each task on all nodes.
+ */
 static bool is_addressed(const json_t *message)
 {
     const json_t *to = json_object_get(message, "to");
     json_auto_t *name = json_string(this_node);
 
-    /* That release names only one of the two ends of the task "link". */
+    /*
+     * "wait_for" names the only node of a call. For the task "link", release
+     * 0.3 names the other end only as the request's "peer".
+     */
     if (json_object_get(message, "wait_for")) {
         return kmr_ctl_json_is(message, "wait_for", this_node) ||
                kmr_ctl_json_is(json_object_get(message, "request"), "peer",
@@ -132,6 +138,7 @@ static json_t *decode_reply(const struct kmr_ctl_task *task, json_t *result)
     return json_incref(result);
 }
 
+/* `result` is NULL for an offline node, and JSON null for a silent one. */
 static struct kmr_ctl_task_answer *decode(const struct kmr_ctl_task *task,
                                           const char *node, json_t *result)
 {
@@ -251,6 +258,7 @@ static kmr_err require_success(struct kmr_ctl_task_answer **answers)
     return 0;
 }
 
+/* A harmful task needs an approved effect of the caller (util/effect.h). */
 static kmr_err pass_gate(const struct kmr_ctl_task *task, const json_t *request)
 {
     const char *vm = json_string_value(json_object_get(request, "vm"));
@@ -278,6 +286,7 @@ kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
     json_t *results = NULL;
 
     kmr_ctl_keep_json(request);
+    /* NULL is the empty list. */
     if (!nodes) {
         *ret_answers = NULL;
         return 0;

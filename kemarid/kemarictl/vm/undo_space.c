@@ -17,7 +17,7 @@
 #define FILE_PATH KMR_SAVED_STATE_DIR "/%s.undo"
 /* libvirt, Pacemaker and kemarid usually write to the same file system. */
 #define MARGIN_BYTES (32 << 20)
-#define SLICE_BYTES (4 << 20)
+#define SLICE_BYTES (4 << 20) /* kmr_ctl_undo_space_spend() frees this much. */
 
 uint64_t kmr_ctl_undo_space_size(uint64_t bytes)
 {
@@ -31,7 +31,10 @@ kmr_err kmr_ctl_undo_space_reserve(const char *vm, uint64_t bytes)
     uint64_t size = kmr_ctl_undo_space_size(bytes);
     int err = fd < 0 || fallocate(fd, 0, 0, (off_t)size) != 0 ? -errno : 0;
 
-    /* Written zeros would reserve nothing on such a file system, either. */
+    /*
+     * A file system without fallocate() gets no reservation. Written zeros
+     * would reserve nothing there, either.
+     */
     if (err == 0 || err == -EOPNOTSUPP) {
         return 0;
     }
@@ -48,7 +51,7 @@ bool kmr_ctl_undo_space_spend(const char *vm)
     KMR_CTL_FD_AUTO int fd = open(path, O_WRONLY | O_CLOEXEC);
     struct stat status;
 
-    /* A journaling file system reuses the blocks only after its commit. */
+    /* A journaling file system reuses the blocks only after the fsync(). */
     return fd >= 0 && fstat(fd, &status) == 0 && status.st_size > 0 &&
            ftruncate(fd, MAX(status.st_size - SLICE_BYTES, 0)) == 0 &&
            fsync(fd) == 0;

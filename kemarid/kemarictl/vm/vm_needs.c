@@ -34,7 +34,11 @@ static kmr_err require_definition(struct kmr_ctl_vm *vm)
 
 /* ---- The data on this node ---- */
 
-/* kemarid learns of the replicas only when Pacemaker starts the resource. */
+/*
+ * kemarid learns of the replicas only when Pacemaker starts the resource. Until
+ * then, only the definition's origin has the initial data. If this node has a
+ * replica's history, the VM has run, and that may no longer hold.
+ */
 static kmr_err check_first_boot(const struct kmr_ctl_vm *vm)
 {
     const char *origin = vm->definition->origin;
@@ -101,6 +105,7 @@ kmr_err kmr_ctl_vm_check_no_writer(const struct kmr_ctl_vm *vm)
     }
     int err = ask_about_boot(vm);
 
+    /* Wrong data is no writer, but any other obstacle may be one. */
     if (err == 0 || err == KMR_CTL_FAILED) {
         return 0;
     }
@@ -118,7 +123,10 @@ kmr_err kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm)
     const char *stray =
         kmr_ctl_pair_status_stray_disk(vm->pair, vm->definition->domain);
 
-    /* kemarid answers for the images that the guest has open. */
+    /*
+     * kemarid answers for the images that the guest has open, so it would not
+     * notice that the definition names another one.
+     */
     if (vm->runs_here && stray) {
         return kmr_ctl_fail(-ESTALE, "%s could not boot on %s: %s", vm->name,
                             vm->node, stray);
@@ -127,6 +135,7 @@ kmr_err kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm)
         !vm->replicated) {
         TRY(check_first_boot(vm));
     }
+    /* kemarid has nothing to say about a VM that it does not know. */
     if (!vm->pair->present) {
         return 0;
     }

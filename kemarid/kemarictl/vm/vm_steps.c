@@ -74,7 +74,10 @@ kmr_err kmr_ctl_vm_delete_resource(struct kmr_ctl_vm *vm)
 
 /* ---- Booting and stopping ---- */
 
-/* Returns what delays the boot, or "". `unplanned` is Pacemaker's reason. */
+/*
+ * Returns what delays the boot, or "". `unplanned` is why the scheduler plans
+ * no boot, or NULL.
+ */
 static const char *boot_obstacle(const struct kmr_ctl_vm *vm,
                                  const char *unplanned)
 {
@@ -132,6 +135,7 @@ kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
         if (answers && kmr_ctl_vm_await_hashing(vm, &wait)) {
             continue;
         }
+        /* A simulation is costly, so the scheduler is asked only at times. */
         if (vm->primary[0]) {
             unplanned = NULL;
         } else if (kmr_now_ms() >= explained_ms + EXPLAIN_INTERVAL_MS) {
@@ -152,6 +156,7 @@ kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm)
         vm->name, *obstacle ? ": " : "", obstacle, vm->name);
 }
 
+/* Returns true if no QEMU has the VM's disks open, in Kemari or outside. */
 static bool is_closed(const struct kmr_ctl_vm *vm)
 {
     for (unsigned i = 0; i < vm->replica_count; i++) {
@@ -205,7 +210,8 @@ kmr_err kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm)
 kmr_err kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request)
 {
     /*
-     * Only root may reach another node. The local kemarid names the right one.
+     * Only root may reach another node. Any other user gets the local kemarid's
+     * refusal, which names the primary's node.
      */
     if (vm->runs_here || geteuid() != 0) {
         return kmr_ctl_client_call(KMR_ARGV(request, vm->name),
@@ -225,7 +231,10 @@ kmr_err kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request)
                              "the %s of %s failed: ", request, vm->name));
     while (kmr_ctl_wait_next(&wait)) {
         TRY(kmr_ctl_vm_refresh(vm));
-        /* The status names the new primary before its QEMU has taken over. */
+        /*
+         * Another `instance` is another QEMU. But the status names the new
+         * primary before that has taken over, so the state counts, too.
+         */
         if (vm->instance[0] && strcmp(vm->instance, before) != 0 &&
             !kmr_ctl_pair_status_is(vm->pair, "holding") &&
             !kmr_ctl_pair_status_is(vm->pair, "failed")) {
