@@ -1,5 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Puts a row's advice before the guard. See advice.h. */
+/*
+ * Decides whether a row may advise a command. See advice.h.
+ *
+ * A command passes three tests. Its own doubt_*() function knows when it would
+ * not help. doubt_runner() repeats what the runner (run/operation.h) checks
+ * before any command. Last, the guard (guard/judge.h) judges the plan, which
+ * lists the command's effects. The first objection is printed in place of the
+ * command.
+ */
 #include "kemarictl/doctor/advice.h"
 
 #include "kemarictl/guard/judge.h"
@@ -31,6 +39,7 @@ static const char *await_operation(const struct kmr_ctl_vm_facts *vm)
 static bool is_mixed_up(const struct kmr_info_replica *replica)
 {
     KMR_INFO_EACH(image, replica->images) {
+        /* With "written", the image was changed, but is still the right one. */
         if (!g_str_equal(image->finding, "written")) {
             return true;
         }
@@ -50,6 +59,7 @@ static const char *find_intact(const struct kmr_info_replicated_disks *disks)
     return NULL;
 }
 
+/* Objects if the definition no longer names the image with a disk's data. */
 static const char *doubt_definition(const struct kmr_info_pair *pair)
 {
     if (kmr_info_count(pair->redefined_disks) == 0) {
@@ -95,6 +105,10 @@ static const char *doubt_discard(const struct kmr_ctl_facts *,
     return doubt_definition(pair);
 }
 
+/*
+ * A forced boot makes the replica at `proposal->at` the guest's data. So it is
+ * not advised while another replica is intact, or may be.
+ */
 static const char *doubt_force_boot(const struct kmr_ctl_facts *,
                                     struct kmr_ctl_proposal *proposal,
                                     struct kmr_ctl_plan *plan)
@@ -247,15 +261,19 @@ static const char *doubt_provision(const struct kmr_ctl_facts *,
 
 /* ---- The operations ---- */
 
-/* The operation's text follows, because it may have a way without the node. */
+/*
+ * Objects if an interrupted operation cannot be finished now. `operand` is the
+ * operation's own advice. It follows the objection, because it may name a way
+ * without the missing node or guest.
+ */
 static const char *doubt_finish(const struct kmr_ctl_facts *facts,
                                 struct kmr_ctl_proposal *proposal,
                                 struct kmr_ctl_plan *)
 {
     const struct kmr_info_status *status = facts->status;
     auto unfinished = kmr_ctl_unfinished_of(facts->config, proposal->vm->name);
-    bool needs_all = unfinished.kind &
-                     (KMR_CTL_UNFINISHED_REMOVE | KMR_CTL_UNFINISHED_RENAME);
+    bool needs_all_nodes = unfinished.kind & (KMR_CTL_UNFINISHED_REMOVE |
+                                              KMR_CTL_UNFINISHED_RENAME);
 
     if (!status->present || !*unfinished.finish) {
         return NULL;
@@ -264,7 +282,7 @@ static const char *doubt_finish(const struct kmr_ctl_facts *facts,
         return NO_QUORUM;
     }
     KMR_INFO_EACH(node, facts->nodes) {
-        if ((needs_all || g_str_equal(node->name, proposal->at)) &&
+        if ((needs_all_nodes || g_str_equal(node->name, proposal->at)) &&
             !kmr_info_contains(status->nodes, node->name)) {
             return kmr_ctl_text("%s is offline, so first start it; %s",
                                 node->name, proposal->operand);
@@ -293,6 +311,7 @@ static const char *doubt_runner(const struct kmr_ctl_facts *facts,
     if (command->lock == KMR_CTL_LOCK_VM && vm->operation) {
         auto unfinished = kmr_ctl_unfinished_of(facts->config, vm->name);
 
+        /* Some commands finish an interrupted operation, or tolerate it. */
         if (unfinished.running ||
             (unfinished.kind & ~(command->finishes | command->tolerates))) {
             return await_operation(vm);
@@ -368,11 +387,12 @@ static void free_cluster(void *cluster)
 }
 
 /*
- * Returns the snapshot for one forecast. The scheduler needs the CIB's large
- * <status>, which a healthy cluster never fetches. Without that, the guard
- * applies its other rules.
+ * Counts a forecast, and returns the snapshot for it. The scheduler needs the
+ * CIB's large <status>, so that is fetched only here, and only if resources
+ * depend on each other. With the plain snapshot, the guard applies only its
+ * other rules.
  */
-static const struct kmr_ctl_cluster *lend_cluster(struct kmr_ctl_facts *facts)
+static const struct kmr_ctl_cluster *begin_forecast(struct kmr_ctl_facts *facts)
 {
     if (!kmr_ctl_schedule_is_entangled(facts->config) ||
         facts->forecasts++ >= FORECASTS_MAX) {
@@ -401,9 +421,13 @@ static const char *causes_of(const char *refusal)
     return kmr_ctl_facts_join(causes, "; ");
 }
 
-/* The status asks no node for its files, but has their surveys. */
-static void add_lacks(const struct kmr_ctl_facts *facts,
-                      const struct kmr_ctl_boot *boot)
+/*
+ * Gives an obstacle to each host that lacks something for the boot. A hasty
+ * guard asks no node for its files, but the surveys have the answer. A lack of
+ * the kind "multipath" is a risk, and does not prevent a boot.
+ */
+static void mark_lacking_hosts(const struct kmr_ctl_facts *facts,
+                               const struct kmr_ctl_boot *boot)
 {
     KMR_INFO_EACH(host, boot->hosts) {
         auto node = kmr_ctl_facts_node(facts, host->node);
@@ -417,16 +441,17 @@ static void add_lacks(const struct kmr_ctl_facts *facts,
     }
 }
 
+/* Returns the guard's objection, "" if it cannot judge, or else NULL. */
 static const char *ask_guard(struct kmr_ctl_facts *facts,
                              const struct kmr_ctl_proposal *proposal,
                              const struct kmr_ctl_plan *plan)
 {
-    bool is_scheduled =
+    bool needs_forecast =
         !proposal->is_idle &&
         kmr_ctl_plan_find(plan, KMR_CTL_BOOT | KMR_CTL_RESTART | KMR_CTL_KILL,
                           NULL);
     struct kmr_ctl_evidence evidence = {
-        .cluster = is_scheduled ? lend_cluster(facts) : facts->cluster,
+        .cluster = needs_forecast ? begin_forecast(facts) : facts->cluster,
         .plan = plan,
         .hasty = true,
     };
@@ -434,16 +459,24 @@ static const char *ask_guard(struct kmr_ctl_facts *facts,
     if (QUIETLY(kmr_ctl_evidence_gather(&evidence)) != 0) {
         return "";
     }
+    /*
+     * `unscheduled` means that the scheduler has no answer. Only it can tell
+     * whether deleting a constraint helps. Other commands are judged without
+     * it.
+     */
     if (evidence.unscheduled &&
         proposal->advice == KMR_CTL_ADVICE_DELETE_CONSTRAINT) {
         return "see the scores with: crm_simulate -Ls";
     }
     evidence.unscheduled = NULL;
     KMR_INFO_EACH(boot, evidence.boots) {
-        add_lacks(facts, boot);
+        mark_lacking_hosts(facts, boot);
     }
     KMR_INFO_EACH(remark, kmr_ctl_judge(&evidence).remarks) {
-        /* A loss may be the purpose of a command, but no side effect. */
+        /*
+         * An `option` is the consent to a loss. That may be the purpose of a
+         * command, but not its side effect.
+         */
         bool loses =
             remark->option && !kmr_ctl_plan_find(plan, KMR_CTL_GIVE_UP, NULL);
 
@@ -454,8 +487,12 @@ static const char *ask_guard(struct kmr_ctl_facts *facts,
     return NULL;
 }
 
-/* This is a text, so that no program takes it for the command to run. */
-static const char *qualify(const struct kmr_ctl_proposal *proposal)
+/*
+ * Without quorum, the missing nodes may still run the guest. So the command is
+ * only part of an objection, and no program takes it for the command to run.
+ * Each such command ends with its only word in braces.
+ */
+static const char *advise_only_if_off(const struct kmr_ctl_proposal *proposal)
 {
     const char *command = commands[proposal->advice].command;
 
@@ -492,7 +529,7 @@ const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
         return doubt;
     }
     if (command->overrules && !facts->status->quorate) {
-        return qualify(proposal);
+        return advise_only_if_off(proposal);
     }
     if (command->effect) {
         KMR_CTL_PLAN(&plan, command->effect, .vm = proposal->vm->name);
@@ -502,7 +539,7 @@ const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
                                          : NULL;
 }
 
-/* Each other choice of kemarid already says what it would overwrite. */
+/* Only force-boot is judged. Each other choice says what it overwrites. */
 void kmr_ctl_advice_judge_choices(struct kmr_ctl_facts *facts,
                                   const struct kmr_ctl_vm_facts *vm)
 {
@@ -530,7 +567,7 @@ const char *kmr_ctl_advice_find_constraint(struct kmr_ctl_facts *facts,
                                            const char **ret_awaited)
 {
     KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
-    struct kmr_ctl_evidence evidence = { .cluster = lend_cluster(facts),
+    struct kmr_ctl_evidence evidence = { .cluster = begin_forecast(facts),
                                          .plan = &plan,
                                          .hasty = true };
 

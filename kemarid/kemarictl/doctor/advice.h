@@ -36,7 +36,7 @@ struct kmr_ctl_proposal {
     const struct kmr_ctl_vm_facts *vm; /* NULL unless the facts have one */
     const char *at;                    /* where it is to be run, or "" */
     const char *operand; /* the constraint, the node, or FINISH's text */
-    bool is_idle; /* Nothing is wrong, so the scheduler's time is not spent. */
+    bool is_idle; /* Nothing is wrong, so it is not worth a scheduler run. */
 };
 
 /* Returns the command line, with the words in braces of a row. */
@@ -50,13 +50,16 @@ const char *kmr_ctl_advice_command(enum kmr_ctl_advice advice);
 const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
                                  struct kmr_ctl_proposal *proposal);
 
-/* Removes each of the replicas' `choices` that would not be advised. */
+/*
+ * kemarid lists the commands that an administrator can choose for each replica
+ * of `vm`. This removes those of the `choices` that would not be advised.
+ */
 void kmr_ctl_advice_judge_choices(struct kmr_ctl_facts *facts,
                                   const struct kmr_ctl_vm_facts *vm);
 
 /*
- * Returns the ID of the constraint that keeps `vm` from booting, or NULL. With
- * that, it gets the `awaited` of guard/evidence.h.
+ * Returns the ID of the constraint that keeps `vm` from booting, or NULL.
+ * `ret_awaited` gets what that constraint waits for, with advice, if known.
  */
 const char *kmr_ctl_advice_find_constraint(struct kmr_ctl_facts *facts,
                                            const struct kmr_ctl_vm_facts *vm,

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Tells for how long a pulled cable of a bond silences this node. */
+/*
+ * Tells for how long a pulled cable of a bond interrupts this node's heartbeats
+ * and replication streams, and finds the bonds that would not notice it.
+ */
 #include "kemarictl/doctor/bond.h"
 
 #include <net/if.h>
@@ -16,7 +19,7 @@
  */
 #define CARRIER_MS 750U
 #define ARP_MISSED_DEFAULT 2U
-#define LOWER "lower_"
+#define LOWER "lower_" /* begins the link in sysfs to a device below */
 
 static unsigned option(const char *bond, const char *name)
 {
@@ -26,7 +29,10 @@ static unsigned option(const char *bond, const char *name)
     return (unsigned)g_ascii_strtoull(text, NULL, 10);
 }
 
-/* Returns 0 if the bond does not monitor its links. */
+/*
+ * Returns how long the bond may take to leave a dead port, or 0 if it does not
+ * monitor its links.
+ */
 static long long pause_ms(const char *bond)
 {
     long long miimon_ms = option(bond, "miimon");
@@ -35,7 +41,10 @@ static long long pause_ms(const char *bond)
     if (miimon_ms != 0) {
         return CARRIER_MS + miimon_ms + option(bond, "downdelay");
     }
-    /* The link has to miss one reply more, and is judged at the next check. */
+    /*
+     * The ARP monitor tolerates `missed` intervals without a reply. The link
+     * has to miss one more, and is judged at the next check.
+     */
     return (MAX(missed, ARP_MISSED_DEFAULT) + 2) * option(bond, "arp_interval");
 }
 
@@ -54,7 +63,10 @@ static const char **find_bonds(const char *address)
         KMR_CTL_APPEND(devices,
                        kmr_ctl_text("%.*s", (int)strcspn(top, ":"), top));
     }
-    /* The kernel allows no cycle in a stack of devices. */
+    /*
+     * The list grows by the devices below each one. That ends, because the
+     * kernel allows no cycle in a stack of devices.
+     */
     for (size_t i = 0; devices && devices[i]; i++) {
         g_auto(GStrv) files = kmr_file_list(KMR_SYS_NET "/%s", devices[i]);
         unsigned ports = 0;
@@ -74,7 +86,8 @@ static const char **find_bonds(const char *address)
     return bonds;
 }
 
-static bool carries_heartbeats(const char *bond, char **links)
+/* kemarid sends its heartbeats only on the first few of Corosync's `links`. */
+static bool carries_all_heartbeats(const char *bond, char **links)
 {
     for (unsigned i = 0; i < KMR_UDP_CHANNEL_LINKS && links[i]; i++) {
         if (!kmr_info_contains(find_bonds(links[i]), bond)) {
@@ -105,7 +118,7 @@ void kmr_ctl_bond_inspect(const char *links, const char *streams,
         KMR_INFO_EACH(bond, find_bonds(address)) {
             note_unmonitored(survey, bond);
             if (!survey->bond.has_name && pause_ms(bond) > 0 &&
-                carries_heartbeats(bond, link_list)) {
+                carries_all_heartbeats(bond, link_list)) {
                 KMR_INFO_SET(&survey->bond, name, bond);
                 KMR_INFO_SET(&survey->bond, pause_ms, pause_ms(bond));
             }

@@ -39,7 +39,10 @@ static const char *value_of(const struct kmr_ctl_case *found, const char *word)
     return "";
 }
 
-/* The values are not searched for braces, so that they stay text. */
+/*
+ * Replaces each {word} in `pattern`, which may be NULL. The values are not
+ * searched for braces, so that they stay text.
+ */
 static const char *fill_in(const char *pattern,
                            const struct kmr_ctl_case *found)
 {
@@ -47,6 +50,7 @@ static const char *fill_in(const char *pattern,
     g_autoptr(GString) text = g_string_new(NULL);
 
     for (size_t i = 0; parts[i]; i++) {
+        /* Every second part stood between braces. */
         g_string_append(text, i % 2 ? value_of(found, parts[i]) : parts[i]);
     }
     return kmr_ctl_keep(g_utf8_make_valid(text->str, -1), g_free);
@@ -59,8 +63,11 @@ static const char *join_clauses(const char *first, const char *second)
 
 static const char *impact_of(const struct kmr_ctl_condition *row)
 {
-    if (row->impact || row->severity == KMR_CTL_SEVERITY_REMARK) {
-        return row->impact ? row->impact : "";
+    if (row->impact) {
+        return row->impact;
+    }
+    if (row->severity == KMR_CTL_SEVERITY_REMARK) {
+        return "";
     }
     return row->flags & KMR_CTL_ROW_EXCLUDES_HOST
                ? "This host can take neither a guest nor a standby."
@@ -70,13 +77,17 @@ static const char *impact_of(const struct kmr_ctl_condition *row)
 static const char *action_of(const struct kmr_ctl_condition *row,
                              const struct kmr_ctl_case *found)
 {
-    if (row->action || !*found->command) {
-        return row->action ? row->action : "";
+    if (row->action) {
+        return row->action;
+    }
+    if (!*found->command) {
+        return "";
     }
     return *found->at ? "run on {at}: {command}" : "run: {command}";
 }
 
-static void compose(struct kmr_ctl_finding *finding)
+/* The text is "CAUSE; ACTION", behind the node unless the cause names that. */
+static void set_text(struct kmr_ctl_finding *finding)
 {
     struct kmr_info_unmet *unmet = &finding->unmet;
 
@@ -86,13 +97,18 @@ static void compose(struct kmr_ctl_finding *finding)
     }
 }
 
-/* Gives the finding its action. This is the only way to a command. */
-static void advise(struct kmr_ctl_facts *facts, struct kmr_ctl_finding *finding,
-                   struct kmr_ctl_case found)
+/*
+ * Gives the finding its action and its command. No other code sets a command,
+ * so none bypasses kmr_ctl_advice_judge().
+ */
+static void set_action(struct kmr_ctl_facts *facts,
+                       struct kmr_ctl_finding *finding,
+                       struct kmr_ctl_case found)
 {
     const struct kmr_ctl_condition *row = finding->row;
     struct kmr_info_unmet *unmet = &finding->unmet;
 
+    /* kmr_ctl_condition_relay() has put kemarid's advice into `wanted`. */
     if ((row->flags & KMR_CTL_ROW_RELAYS) && found.wanted) {
         unmet->action = fill_in("{wanted}", &found);
         finding->relays_advice = true;
@@ -117,6 +133,7 @@ static void advise(struct kmr_ctl_facts *facts, struct kmr_ctl_finding *finding,
     }
     const char *action = action_of(row, &found);
 
+    /* The objection replaces the last clause, which offers the command. */
     if (objection) {
         const char *offer = g_strrstr(action, "; ");
         const char *rest =
@@ -126,7 +143,10 @@ static void advise(struct kmr_ctl_facts *facts, struct kmr_ctl_finding *finding,
         return;
     }
     unmet->action = fill_in(action, &found);
-    /* A command that needs a person's choice is only mentioned. */
+    /*
+     * If the action does not quote the command, a person has to choose one, so
+     * the finding offers none to programs.
+     */
     if (strstr(unmet->action, found.command)) {
         unmet->command = found.command;
         unmet->command_node = found.at;
@@ -138,7 +158,7 @@ void kmr_ctl_condition_drop_action(struct kmr_ctl_finding *finding)
     struct kmr_info_unmet *unmet = &finding->unmet;
 
     unmet->action = unmet->command = unmet->command_node = "";
-    compose(finding);
+    set_text(finding);
 }
 
 /* ---- The findings ---- */
@@ -160,6 +180,7 @@ void kmr_ctl_condition_report(struct kmr_ctl_facts *facts,
 {
     const struct kmr_ctl_condition *row = facts->row;
 
+    /* docs/tools/conditions.py checks that the list has this row. */
     while (found.row && !g_str_equal(row->id, found.row)) {
         row++;
     }
@@ -179,8 +200,8 @@ void kmr_ctl_condition_report(struct kmr_ctl_facts *facts,
     unmet->impact = impact_of(row);
     unmet->cause = fill_in(row->cause, &found);
     unmet->excludes_host = row->flags & KMR_CTL_ROW_EXCLUDES_HOST;
-    advise(facts, &finding, found);
-    compose(&finding);
+    set_action(facts, &finding, found);
+    set_text(&finding);
     if (!is_known(facts, &finding)) {
         KMR_CTL_APPEND_COPY(facts->findings, finding);
     }
@@ -250,12 +271,12 @@ static bool applies_to(const struct kmr_ctl_condition *row,
 static void check_vms(struct kmr_ctl_facts *facts)
 {
     KMR_INFO_EACH(vm, facts->vms) {
-        /* An isolated node does not judge the guest. */
-        bool is_beyond =
+        /* An isolated node cannot see the guest's other plights. */
+        bool cannot_judge =
             vm->isolated && (facts->row->is & ~KMR_CTL_PLIGHT_ISOLATED);
+        bool is_in_focus = !facts->focus || g_str_equal(facts->focus, vm->name);
 
-        if (!is_beyond &&
-            (!facts->focus || g_str_equal(facts->focus, vm->name))) {
+        if (is_in_focus && !cannot_judge) {
             facts->vm = vm;
             facts->row->check_vm(facts, vm);
         }

@@ -46,7 +46,7 @@ enum kmr_ctl_row_flag {
     KMR_CTL_ROW_STALLS_FENCING = 1 << 1,
     /* The case's node cannot take a QEMU. */
     KMR_CTL_ROW_EXCLUDES_HOST = 1 << 2,
-    /* The row sums up others, which the doctor prints anyway. */
+    /* The row repeats another finding as its cause, so the doctor omits it. */
     KMR_CTL_ROW_SUM = 1 << 3,
     /* {value} is kemarid's reason. Its advice, if any, replaces the action. */
     KMR_CTL_ROW_RELAYS = 1 << 4,
@@ -58,7 +58,7 @@ enum kmr_ctl_row_flag {
 
 struct kmr_ctl_condition {
     const char *id; /* stable, for programs and the manual; NULL ends a list */
-    const char *topic; /* the doctor's */
+    const char *topic; /* The doctor groups its lines by this. */
     enum kmr_ctl_severity severity;
     unsigned refuses; /* of enum kmr_ctl_occasion */
     unsigned flags;   /* of enum kmr_ctl_row_flag */
@@ -66,7 +66,7 @@ struct kmr_ctl_condition {
      * A row `is` a plight of a guest, or `explains` some. For a guest in such a
      * plight, the latter row comes first, with that verdict and impact.
      */
-    unsigned is, explains;
+    unsigned is, explains; /* of enum kmr_ctl_plight */
 
     /*
      * A row has at most one of these. They run once, or for each VM, node in
@@ -149,7 +149,10 @@ const struct kmr_info_unmet *kmr_ctl_condition_found(
 bool kmr_ctl_condition_has_error(const struct kmr_ctl_facts *facts,
                                  const char *topic);
 
-/* Returns true if the finding is about `vm`, whose disks may be `shared`. */
+/*
+ * Returns true if the finding is about `vm`, or about all VMs. `shared` is true
+ * if a takeover of that VM waits for fencing; see KMR_CTL_ROW_SHARED_ONLY.
+ */
 bool kmr_ctl_condition_concerns(const struct kmr_ctl_finding *finding,
                                 const char *vm, bool shared);
 

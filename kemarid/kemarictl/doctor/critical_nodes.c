@@ -29,6 +29,7 @@ static long number_after(const char *votes, const char *label)
     return g_strv_length(parts) > 1 ? strtol(parts[1], NULL, 10) : -1;
 }
 
+/* Returns the member's votes, which follow its node ID in the list, or -1. */
 static long votes_of(const char *votes, const struct kmr_info_member *member)
 {
     g_autofree char *id = member ? g_strdup_printf("%lld", member->id) : NULL;
@@ -36,7 +37,10 @@ static long votes_of(const char *votes, const struct kmr_info_member *member)
     return id ? number_after(votes, id) : -1;
 }
 
-/* Returns true if a loss of Corosync's quorum would end the guests. */
+/*
+ * Returns true if a loss of Corosync's quorum would end the guests, because
+ * Pacemaker would stop them or SBD would reset their nodes.
+ */
 static bool loss_is_fatal(const struct kmr_ctl_facts *facts)
 {
     return !kmr_xml_find(

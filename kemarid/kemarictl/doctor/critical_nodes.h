@@ -13,7 +13,10 @@
 /* Returns Corosync's list of votes as a scratch value, or "". */
 const char *kmr_ctl_critical_nodes_query_votes(void);
 
-/* Predicts the quorum without `member`. Each member may be NULL. */
+/*
+ * Predicts the quorum after a failure of `member`, which is unknown for NULL.
+ * `votes` is the result of the function above.
+ */
 enum kmr_ctl_quorum kmr_ctl_critical_nodes_quorum(
     const struct kmr_ctl_facts *facts, const char *votes,
     const struct kmr_info_member *member, const struct kmr_info_member *off);

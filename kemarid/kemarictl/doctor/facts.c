@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Arranges a snapshot for the checks of the conditions. See facts.h. */
+/*
+ * Arranges a snapshot by node and by VM, and derives the state of each VM. It
+ * also asks Corosync and other tools on behalf of the checks. See facts.h.
+ */
 #include "kemarictl/doctor/facts.h"
 
 #include <stdlib.h>
@@ -48,6 +51,7 @@ static void add_nodes(struct kmr_ctl_facts *facts)
         }
     }
     facts->local = kmr_ctl_facts_node(facts, facts->status->node);
+    /* This node always counts as surveyed, if only for its settings. */
     if (!facts->local->survey.present) {
         KMR_CTL_APPEND(facts->surveyed, facts->local);
     }
@@ -77,8 +81,9 @@ bool kmr_ctl_facts_is_host(const struct kmr_ctl_facts *facts,
 /* ---- The VMs ---- */
 
 /*
- * The nodes on the other side may have a majority, and may have moved on. Only
- * a guest that is seen running here rules that out.
+ * Returns true if this node has no quorum, and misses at least half of the VM's
+ * voters. The nodes on the other side may then have taken the guest over. Only
+ * a guest that is seen running, with its output not held, rules that out.
  */
 static bool is_isolated(const struct kmr_info_status *status,
                         const struct kmr_info_pair *pair)
@@ -92,8 +97,9 @@ static bool is_isolated(const struct kmr_info_status *status,
 }
 
 /*
- * kemarid waits for a proof that the primary is dead. But the clients have lost
- * a guest whose node has left a cluster with quorum, and that has no standby.
+ * Returns true if the node of the last known primary has left a cluster with
+ * quorum, and there is no standby. kemarid still waits for a proof that this
+ * primary is dead, but the clients have already lost the guest.
  */
 static bool has_lost_its_node(const struct kmr_ctl_facts *facts,
                               const struct kmr_info_pair *pair)
@@ -110,11 +116,15 @@ static bool is_down(const struct kmr_ctl_facts *facts,
     if (vm->isolated || (*vm->pair->primary.node && !vm->booting)) {
         return false;
     }
-    /* The operation may have disabled the resource. */
+    /*
+     * An interrupted operation may have disabled the resource, so `wanted` does
+     * not count here.
+     */
     if (vm->operation && !kmr_ctl_json_bool(vm->operation, "running") &&
         vm->off) {
         return true;
     }
+    /* Without Pacemaker's answer, the VM may be stopped on purpose. */
     if (kmr_ctl_pair_status_is(vm->pair, "stopped") &&
         vm->target == KMR_CTL_TARGET_UNKNOWN) {
         return false;
@@ -159,6 +169,7 @@ static void add_vm(struct kmr_ctl_facts *facts, struct kmr_info_pair *pair)
     KMR_CTL_APPEND_COPY(facts->vms, vm);
 }
 
+/* Adds a stopped VM, unless kemarid has a VM or a resource of this name. */
 static void add_if_unknown(struct kmr_ctl_facts *facts, const char *name)
 {
     if (KMR_INFO_FIND(facts->vms, name, name) ||
@@ -173,7 +184,10 @@ static void add_if_unknown(struct kmr_ctl_facts *facts, const char *name)
     add_vm(facts, pair);
 }
 
-/* Pacemaker may have failed to start a VM, or an adoption may have stopped. */
+/*
+ * kemarid does not know a VM whose adoption was interrupted, or that Pacemaker
+ * has failed to start. So the operations and the CIB can add to its list.
+ */
 static void add_vms(struct kmr_ctl_facts *facts)
 {
     const json_t *operation;

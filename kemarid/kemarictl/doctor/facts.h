@@ -54,14 +54,15 @@ struct kmr_ctl_node_facts {
 
 struct kmr_ctl_vm_facts {
     const char *name;
-    struct kmr_info_pair *pair; /* a stopped one if kemarid lacks the VM */
-    const xmlNode *primitive;   /* or NULL */
+    /* kemarid's status of the VM, or a stopped one if kemarid lacks the VM. */
+    struct kmr_info_pair *pair;
+    const xmlNode *primitive; /* or NULL */
     const char *id; /* the resource's ID, or "" if no XPath can take it */
-    enum kmr_ctl_target target;
-    const json_t *operation; /* the unfinished one (unfinished.h), or NULL */
+    enum kmr_ctl_target target; /* the state that the CIB intends */
+    const json_t *operation;    /* the unfinished one (unfinished.h), or NULL */
 
     bool deleted;       /* It is off, and its resource was deleted. */
-    bool in_transfer;   /* An adoption or a release has it. */
+    bool in_transfer;   /* Its adoption or release is unfinished. */
     bool booting;       /* Its QEMU has not started the guest yet. */
     bool off;           /* It has no guest. */
     bool wanted;        /* Its resource is neither disabled nor deleted. */
@@ -90,7 +91,7 @@ struct kmr_ctl_facts {
     const struct kmr_ctl_vm_facts *vm;   /* likewise, or NULL */
     struct kmr_ctl_finding **findings;
     struct kmr_ctl_cluster *whole; /* with the CIB's <status>, once needed */
-    unsigned forecasts;            /* how often the guard has used it */
+    unsigned forecasts;            /* how often advice.c has wanted that */
 };
 
 /* The checks need these parts of a snapshot. */

@@ -47,8 +47,10 @@ const struct kmr_ctl_condition **kmr_ctl_order_rows(enum kmr_ctl_part part)
     const struct kmr_ctl_condition **rows = NULL;
 
     for (size_t i = 0; i < G_N_ELEMENTS(order); i++) {
-        for (auto row = order[i].rows; order[i].part == part && row->id;
-             row++) {
+        if (order[i].part != part) {
+            continue;
+        }
+        for (auto row = order[i].rows; row->id; row++) {
             KMR_CTL_APPEND(rows, row);
         }
     }

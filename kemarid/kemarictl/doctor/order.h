@@ -9,6 +9,7 @@
 
 #include "kemarictl/doctor/condition.h"
 
+/* The rows are divided into parts. The status evaluates the first three. */
 enum kmr_ctl_part {
     /* What the answering node lacks. It counts even without a VM. */
     KMR_CTL_PART_LOCAL,
@@ -18,16 +19,16 @@ enum kmr_ctl_part {
     KMR_CTL_PART_INCIDENT,
     /* Only the doctor has the time to inspect each node for these. */
     KMR_CTL_PART_INSPECTION,
-    /* It skips these on a node that only votes. */
+    /* These are inspections, too, but not for a node that only votes. */
     KMR_CTL_PART_HOST_INSPECTION,
-    /* It then compares the nodes' reports, which it gives as their surveys. */
+    /* The doctor compares the nodes' reports, which are then their surveys. */
     KMR_CTL_PART_COMPARISON,
 };
 
 /* Returns the rows of `part`, as a scratch list. */
 const struct kmr_ctl_condition **kmr_ctl_order_rows(enum kmr_ctl_part part);
 
-/* Evaluates each of them. */
+/* Runs the checks of those rows, which append to `facts->findings`. */
 void kmr_ctl_order_evaluate(struct kmr_ctl_facts *facts,
                             enum kmr_ctl_part part);
 

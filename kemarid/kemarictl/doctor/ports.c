@@ -15,6 +15,7 @@
 
 #define CONNECT_TIMEOUT_S 4 /* for three SYNs */
 
+/* Returns true if an interface with a carrier has the address `wanted`. */
 static bool is_running(const struct ifaddrs *all, const struct addrinfo *wanted)
 {
     char own[NI_MAXHOST], text[NI_MAXHOST];
@@ -35,7 +36,10 @@ static bool is_running(const struct ifaddrs *all, const struct addrinfo *wanted)
     return false;
 }
 
-/* A name gets the benefit of the doubt, and so do Corosync's own links. */
+/*
+ * A host name is not looked up, and counts as up. So does an empty list, with
+ * which replication uses Corosync's links.
+ */
 bool kmr_ctl_ports_are_down(char **links)
 {
     const struct addrinfo hints = { .ai_flags = AI_NUMERICHOST };
@@ -55,16 +59,20 @@ bool kmr_ctl_ports_are_down(char **links)
     return down;
 }
 
-/* ICMP also gives ECONNREFUSED, but leaves an entry in the error queue. */
+/*
+ * Returns true if a TCP reset has ended the connect(). An ICMP error also gives
+ * ECONNREFUSED, but leaves an entry in the error queue.
+ */
 static bool was_reset(int fd, int error)
 {
     return error == ECONNREFUSED && recv(fd, NULL, 0, MSG_ERRQUEUE) < 0;
 }
 
 /*
- * Unless the port `listens`, the host's kernel answers with a reset, and only
- * ICMP or silence gives a firewall away. Another row has a name that does not
- * resolve.
+ * Returns true if a connection does not get through. If the port `listens`, any
+ * failure counts. Otherwise the host's kernel answers with a reset, and only
+ * ICMP or silence gives a firewall away. A name that does not resolve is left
+ * to the row "name-unresolved".
  */
 static bool is_blocked(const char *host, long long port, bool listens)
 {
@@ -84,7 +92,11 @@ static bool is_blocked(const char *host, long long port, bool listens)
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof(timeout));
     setsockopt(fd, SOL_IP, IP_RECVERR, &on, sizeof(on));
     setsockopt(fd, SOL_IPV6, IPV6_RECVERR, &on, sizeof(on));
-    /* A QEMU that has just taken the port gets a reset for the last ACK. */
+    /*
+     * A standby's QEMU may just have taken the port, and must not accept this
+     * connection. So the last ACK of the handshake is delayed, and the close
+     * sends a reset in its place.
+     */
     setsockopt(fd, SOL_TCP, TCP_QUICKACK, &off, sizeof(off));
     setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
     if (fd >= 0 && connect(fd, at->ai_addr, at->ai_addrlen) != 0) {
@@ -94,7 +106,10 @@ static bool is_blocked(const char *host, long long port, bool listens)
     return blocked;
 }
 
-/* A standby can get any port of the range, so each one has to pass. */
+/*
+ * A standby can get any port of the range. So each of the `open_ports`, at
+ * which the other kemarid listens for this test, has to pass.
+ */
 static bool has_blocked_port(const char *host,
                              const struct kmr_info_listener *listener)
 {
@@ -111,7 +126,7 @@ static bool has_blocked_port(const char *host,
            is_blocked(host, listener->port, false);
 }
 
-/* Returns the member if none of its replication addresses admits a stream. */
+/* This thread returns its member if no address of it admits a stream. */
 static void *try_member(void *data)
 {
     const struct kmr_info_member *member = data;
@@ -121,6 +136,7 @@ static void *try_member(void *data)
     g_auto(GStrv) links = kmr_links_split(listener.addresses);
 
     KMR_INFO_EACH(link, links) {
+        /* getaddrinfo() takes an IPv6 address without its brackets. */
         if (!has_blocked_port(g_strstrip(g_strdelimit(link, "[]", ' ')),
                               &listener)) {
             return NULL;

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Refuses the commands and the boots whose preconditions are unmet. */
+/*
+ * Refuses the commands and the boots whose preconditions are unmet, and makes
+ * the settings that Kemari may make itself.
+ */
 #include "kemarictl/doctor/precondition.h"
 
 #include <errno.h>
@@ -37,8 +40,8 @@ kmr_err kmr_ctl_precondition_check(const struct kmr_ctl_cluster *cluster,
     return 0;
 }
 
-static kmr_err set(struct kmr_ctl_cluster *cluster,
-                   const struct kmr_ctl_condition *row)
+static kmr_err commit_setting(struct kmr_ctl_cluster *cluster,
+                              const struct kmr_ctl_condition *row)
 {
     xmlNode *config = NULL;
 
@@ -47,12 +50,14 @@ static kmr_err set(struct kmr_ctl_cluster *cluster,
     return kmr_ctl_cluster_commit(cluster, config);
 }
 
-static kmr_err establish(struct kmr_ctl_cluster *cluster, FILE *log)
+static kmr_err commit_missing_settings(struct kmr_ctl_cluster *cluster,
+                                       FILE *log)
 {
     KMR_INFO_EACH(row, kmr_ctl_order_rows(KMR_CTL_PART_PRECONDITION)) {
+        /* Each commit changes the snapshot, so the facts are gathered again. */
         if (row->set &&
             !kmr_ctl_condition_evaluate(kmr_ctl_facts_gather(cluster), row)) {
-            TRY(kmr_ctl_error_prefix(set(cluster, row),
+            TRY(kmr_ctl_error_prefix(commit_setting(cluster, row),
                                      "cannot set %s: ", row->setting));
             fprintf(log, "The cluster now has %s.\n", row->setting);
         }
@@ -62,7 +67,7 @@ static kmr_err establish(struct kmr_ctl_cluster *cluster, FILE *log)
 
 kmr_err kmr_ctl_precondition_provide(struct kmr_ctl_cluster *cluster)
 {
-    return establish(cluster, stdout);
+    return commit_missing_settings(cluster, stdout);
 }
 
 kmr_err kmr_ctl_precondition_check_boot(struct kmr_ctl_cluster *cluster,
@@ -70,6 +75,7 @@ kmr_err kmr_ctl_precondition_check_boot(struct kmr_ctl_cluster *cluster,
 {
     struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(cluster);
 
+    /* The snapshot need not have kemarid's status, which names this node. */
     facts->local->name = node;
     KMR_INFO_EACH(row, kmr_ctl_order_rows(KMR_CTL_PART_PRECONDITION)) {
         if ((row->refuses & KMR_CTL_OCCASION_BOOT) &&
@@ -77,7 +83,7 @@ kmr_err kmr_ctl_precondition_check_boot(struct kmr_ctl_cluster *cluster,
             return kmr_ctl_fail(-EPERM, "%s", facts->findings[0]->unmet.text);
         }
     }
-    /* After a failure, the status names what is still unset. */
-    QUIETLY(establish(cluster, stderr));
+    /* A failure must not prevent the boot. The status names what is unset. */
+    QUIETLY(commit_missing_settings(cluster, stderr));
     return 0;
 }

@@ -5,7 +5,8 @@
 /*
  * Evaluates what protection needs from the cluster and its nodes. A row can
  * refuse a command or a boot, and it can make the status a warning. It never
- * ends a guest, and never prevents a takeover.
+ * ends a guest, and never prevents a takeover. A row is one such condition,
+ * with its check and its texts (condition.h).
  */
 
 #include "kemarictl/vm/cluster.h"

@@ -18,6 +18,7 @@ struct kmr_ctl_property **kmr_ctl_property_list(
             .value = kmr_ctl_xml_str(nvpair, "@value"),
         };
 
+        /* pcs changes only this set. In any other, the command needs the ID. */
         if (!kmr_xml_prop_is(nvpair->parent, "id", "cib-bootstrap-options")) {
             property.id = kmr_ctl_xml_str(nvpair, "@id");
         }

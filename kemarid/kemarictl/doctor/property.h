@@ -12,8 +12,8 @@
 
 struct kmr_ctl_property {
     const char *name, *value;
-    const char
-        *id; /* of its <nvpair>; NULL if `pcs property set` replaces it */
+    /* The ID of its <nvpair>, or NULL if `pcs property set` replaces it. */
+    const char *id;
 };
 
 /* Returns a scratch list of those in `names`, which has spaces between them. */

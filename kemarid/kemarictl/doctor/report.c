@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Evaluates all conditions on this node, for the doctor. See report.h. */
+/*
+ * Makes this node's report for the doctor. It has the facts that doctor.c
+ * compares between the nodes, and a line for each finding on this node.
+ */
 #include "kemarictl/doctor/report.h"
 
 #include <poll.h>
@@ -25,6 +28,7 @@
 #define LOCAL_PARTS                                                           \
     "//comment() | //text()[not(normalize-space())] | title | description | " \
     "metadata | os/nvram | devices/emulator"
+/* So may these, if each node has its own replica of the disks. */
 #define REPLICA_PARTS                                                   \
     "devices/disk/@type | devices/disk/source | devices/disk/driver | " \
     "devices/disk/backingStore"
@@ -54,6 +58,7 @@ static const char *emulator_version(void)
     return line ? kmr_ctl_text("%.*s", (int)strcspn(line, "\n"), line) : "";
 }
 
+/* Adds a digest of the VM's `config` file, without the parts listed above. */
 static void add_digest(json_t *digests, const xmlNode *primitive)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
@@ -101,6 +106,12 @@ static void describe_node(const xmlNode *config, struct kmr_info_survey *report)
 
 /* ---- The findings ---- */
 
+/*
+ * Returns "ok", "warning" or "error" for a line of the doctor. Two values
+ * decide that. `unmet->severity` is how serious the row is by itself.
+ * `unmet->verdict` is what the status shows, and is worse if the finding
+ * explains why a guest is down or unprotected (root_cause.h).
+ */
 static const char *severity_of(const struct kmr_ctl_finding *finding)
 {
     const struct kmr_info_unmet *unmet = &finding->unmet;
@@ -109,8 +120,10 @@ static const char *severity_of(const struct kmr_ctl_finding *finding)
         g_str_equal(unmet->verdict, "critical")) {
         return "error";
     }
+    /* Mere advice is "ok" for the status, but the doctor warns of it. */
+    bool has_passed = !*unmet->id;
     bool is_remark =
-        !*unmet->id || finding->row->severity == KMR_CTL_SEVERITY_REMARK;
+        has_passed || finding->row->severity == KMR_CTL_SEVERITY_REMARK;
 
     return is_remark && g_str_equal(unmet->verdict, "ok") ? "ok" : "warning";
 }
@@ -123,11 +136,19 @@ static enum kmr_ctl_part part_of(const struct kmr_ctl_finding *finding)
     return part;
 }
 
+/* Returns true if the status evaluates the rows of `part`, too. */
+static bool is_in_status(enum kmr_ctl_part part)
+{
+    return part == KMR_CTL_PART_LOCAL || part == KMR_CTL_PART_PRECONDITION ||
+           part == KMR_CTL_PART_INCIDENT;
+}
+
 struct kmr_info_result kmr_ctl_report_result(
     const struct kmr_ctl_finding *finding, const char *local)
 {
     const struct kmr_info_unmet *unmet = &finding->unmet;
     enum kmr_ctl_part part = part_of(finding);
+    bool is_about_reporter = *local && g_str_equal(unmet->node, local);
     struct kmr_info_result result = {
         .severity = severity_of(finding),
         .what = finding->row->topic,
@@ -135,13 +156,12 @@ struct kmr_info_result kmr_ctl_report_result(
         .id = unmet->id,
         .has_id = *unmet->id != '\0',
         .verdict = unmet->verdict,
-        .has_verdict = part <= KMR_CTL_PART_INCIDENT,
+        .has_verdict = is_in_status(part),
     };
 
     if (part == KMR_CTL_PART_INCIDENT && *unmet->vm) {
         result.text = kmr_ctl_text("%s: %s", unmet->vm, unmet->text);
-    } else if (part != KMR_CTL_PART_INCIDENT && *local &&
-               g_str_equal(unmet->node, local)) {
+    } else if (part != KMR_CTL_PART_INCIDENT && is_about_reporter) {
         /* The doctor itself names the node that has reported a finding. */
         result.text = kmr_ctl_text("%s; %s", unmet->cause, unmet->action);
     }
@@ -167,18 +187,27 @@ static bool any_needs_fencing(const struct kmr_ctl_facts *facts)
     return false;
 }
 
-/*
- * Unlike the status, the doctor also has the preconditions that concern no VM.
- * But each other node that answers reports its own.
- */
+/* Returns true if another node has the finding in its own report. */
+static bool is_reported_elsewhere(const struct kmr_ctl_facts *facts,
+                                  const struct kmr_ctl_finding *finding)
+{
+    const struct kmr_ctl_node_facts *node =
+        kmr_ctl_facts_node(facts, finding->unmet.node);
+
+    return node->member.responsive && node != facts->local;
+}
+
+/* Unlike the status, the doctor also has preconditions that concern no VM. */
 static void add_precondition(struct kmr_info_survey *report,
                              struct kmr_ctl_facts *facts,
                              const struct kmr_ctl_finding *finding)
 {
     const struct kmr_ctl_condition *row = finding->row;
-    const struct kmr_ctl_node_facts *node =
-        kmr_ctl_facts_node(facts, finding->unmet.node);
 
+    /*
+     * Kemari makes the setting of such a row itself, when it adopts or starts a
+     * VM. So a cluster without VMs is not at fault for lacking it.
+     */
     if (row->set &&
         !kmr_xml_find(facts->config, "resources//" KMR_CTL_CIB_VM)) {
         struct kmr_info_result result = {
@@ -188,19 +217,44 @@ static void add_precondition(struct kmr_info_survey *report,
         };
 
         KMR_CTL_APPEND_COPY(report->findings, result);
-    } else if ((!node->member.responsive || node == facts->local) &&
-               !(row->flags & KMR_CTL_ROW_SUM) &&
-               kmr_ctl_condition_concerns(finding, finding->unmet.vm,
-                                          any_needs_fencing(facts))) {
+        return;
+    }
+    /* A sum only repeats another finding, which gets a line of its own. */
+    if ((row->flags & KMR_CTL_ROW_SUM) ||
+        is_reported_elsewhere(facts, finding)) {
+        return;
+    }
+    /* Some rows matter only if the takeover of a VM would wait for fencing. */
+    if (kmr_ctl_condition_concerns(finding, finding->unmet.vm,
+                                   any_needs_fencing(facts))) {
         add(report, finding, facts->local->name);
     }
 }
 
+/* Runs the checks that are too slow for the status, and adds their findings. */
+static void add_inspections(struct kmr_info_survey *report,
+                            struct kmr_ctl_facts *facts)
+{
+    size_t earlier = kmr_info_count(facts->findings);
+
+    kmr_ctl_order_evaluate(facts, KMR_CTL_PART_INSPECTION);
+    if (!facts->local->survey.vote_only) {
+        kmr_ctl_order_evaluate(facts, KMR_CTL_PART_HOST_INSPECTION);
+    }
+    KMR_INFO_EACH(finding, facts->findings + earlier) {
+        add(report, finding, facts->local->name);
+    }
+}
+
+/*
+ * The doctor prints the lines in about this order: first what the status finds
+ * about the nodes and the cluster, then the inspections, and last the incidents
+ * of single VMs, which may be consequences of the others.
+ */
 static void add_findings(struct kmr_info_survey *report,
                          struct kmr_ctl_facts *facts)
 {
     struct kmr_ctl_finding **diagnosis = kmr_ctl_root_cause_diagnose(facts);
-    size_t diagnosed = kmr_info_count(facts->findings);
     const char *local = facts->local->name;
 
     KMR_INFO_EACH(finding, diagnosis) {
@@ -210,22 +264,25 @@ static void add_findings(struct kmr_info_survey *report,
             add(report, finding, local);
         }
     }
-    kmr_ctl_order_evaluate(facts, KMR_CTL_PART_INSPECTION);
-    if (!facts->local->survey.vote_only) {
-        kmr_ctl_order_evaluate(facts, KMR_CTL_PART_HOST_INSPECTION);
-    }
-    KMR_INFO_EACH(finding, facts->findings + diagnosed) {
-        add(report, finding, local);
+    add_inspections(report, facts);
+    /* Without kemarid's status, the state of each VM is unknown. */
+    if (!facts->status->present) {
+        return;
     }
     KMR_INFO_EACH(finding, diagnosis) {
-        if (part_of(finding) == KMR_CTL_PART_INCIDENT &&
-            facts->status->present) {
+        if (part_of(finding) == KMR_CTL_PART_INCIDENT) {
             add(report, finding, local);
         }
     }
 }
 
-/* The probes need time to detect a change made just before the doctor began. */
+/* ---- The report ---- */
+
+/*
+ * kemarid's probes of the guests' networks need time to detect a change made
+ * just before `start_ms`. If any guest has a NIC, this waits for the rest of
+ * that time, and loads the status again.
+ */
 static void await_probes(struct kmr_ctl_cluster *cluster, uint64_t start_ms)
 {
     uint64_t elapsed_ms = kmr_now_ms() - start_ms;
@@ -237,6 +294,29 @@ static void await_probes(struct kmr_ctl_cluster *cluster, uint64_t start_ms)
             return;
         }
     }
+}
+
+/* Adds the line for `err`, with which the request for the status has failed. */
+static void add_kemarid_error(struct kmr_info_survey *report, int err)
+{
+    const struct kmr_info_unmet *unmet = kmr_ctl_order_describe_error(err);
+    const struct kmr_ctl_finding finding = {
+        .row = kmr_ctl_order_find(unmet->id, NULL),
+        .unmet = *unmet,
+    };
+
+    add(report, &finding, "");
+}
+
+/* Gives the facts kemarid's reply to `health`, as scratch values. */
+static void load_health(struct kmr_ctl_facts *facts)
+{
+    char *problems = NULL;
+    json_t *health = kmr_ctl_keep_json(
+        kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, &problems));
+
+    facts->health = kmr_info_health_read(kmr_ctl_task_pool(), health);
+    facts->problems = problems ? kmr_ctl_keep(problems, g_free) : NULL;
 }
 
 struct kmr_info_survey kmr_ctl_report_make(void)
@@ -254,21 +334,13 @@ struct kmr_info_survey kmr_ctl_report_make(void)
     struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(&cluster);
     int err =
         QUIETLY(kmr_ctl_cluster_require(&cluster, KMR_CTL_CLUSTER_STATUS));
-    g_autofree char *problems = NULL;
-    json_auto_t *health =
-        err ? NULL
-            : kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, &problems);
 
     if (err) {
-        const struct kmr_info_unmet *unmet = kmr_ctl_order_describe_error(err);
-
-        add(&report,
-            &(struct kmr_ctl_finding){
-                .row = kmr_ctl_order_find(unmet->id, NULL), .unmet = *unmet },
-            "");
+        add_kemarid_error(&report, err);
+    } else {
+        load_health(facts);
     }
-    facts->health = kmr_info_health_read(kmr_ctl_task_pool(), health);
-    facts->problems = problems;
+    /* kemarid's survey of this node may be missing, or out of date. */
     kmr_ctl_survey_inspect(&cluster, &facts->local->survey);
     kmr_ctl_critical_nodes_mark(facts, kmr_ctl_critical_nodes_query_votes(),
                                 NULL);

@@ -10,7 +10,10 @@
  */
 struct kmr_info_survey kmr_ctl_report_make(void);
 
-/* Returns `finding` as a line of the doctor on the node `local`. */
+/*
+ * Returns `finding` as a line of the doctor. `local` is the node whose report
+ * gets the line, or "" if the line is not attributed to a node.
+ */
 struct kmr_info_result kmr_ctl_report_result(
     const struct kmr_ctl_finding *finding, const char *local);
 

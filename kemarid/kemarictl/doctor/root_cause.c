@@ -3,14 +3,21 @@
 #include "kemarictl/doctor/root_cause.h"
 
 /* Within one verdict, the lower rank comes first. */
-enum rank { CAUSE, LOCAL, PLIGHT, OTHER };
+enum rank {
+    CAUSE,  /* It explains a plight that the VM is in. */
+    LOCAL,  /* It is a critical fault of this node. */
+    PLIGHT, /* It is such a plight. */
+    OTHER,
+};
 
+/* Each array of these has one for each finding, in the order of the rows. */
 struct entry {
     struct kmr_ctl_finding *finding; /* NULL if it does not count */
     enum kmr_ctl_part part;
     enum rank rank;
 };
 
+/* Returns 0 for the verdict "ok", and more for each worse one. */
 static int badness(const struct entry *entry)
 {
     static const int order[] = { [KMR_CTL_OK] = 0,
@@ -84,7 +91,11 @@ static void detach(struct entry *entry)
                      g_free);
 }
 
-/* Returns true if the case counts for the VM even if it explains nothing. */
+/*
+ * Returns true if the finding counts for the VM even if it explains nothing. A
+ * precondition does so only while the guest runs, and if it is more than
+ * advice.
+ */
 static bool counts(const struct entry *entry, const struct kmr_info_pair *pair)
 {
     if (entry->part == KMR_CTL_PART_PRECONDITION) {
@@ -93,7 +104,10 @@ static bool counts(const struct entry *entry, const struct kmr_info_pair *pair)
     return entry->part == KMR_CTL_PART_LOCAL || *entry->finding->unmet.vm;
 }
 
-/* kemarid's advice stays, unless the cause knows better. */
+/*
+ * Makes `cause` a root cause, which takes the verdict and the impact of the
+ * first plight that it explains, unless it is worse by itself.
+ */
 static void explain(struct entry *cause, struct entry *plight)
 {
     if (cause->rank != CAUSE && badness(plight) >= badness(cause)) {
@@ -102,6 +116,10 @@ static void explain(struct entry *cause, struct entry *plight)
         cause->finding->unmet.impact = plight->finding->unmet.impact;
     }
     cause->rank = CAUSE;
+    /*
+     * The cause has the action that helps, so the plight loses its own. Only
+     * advice from kemarid stays, unless the cause's row replaces that, too.
+     */
     if (!plight->finding->relays_advice ||
         (cause->finding->row->flags & KMR_CTL_ROW_REPLACES_ADVICE)) {
         detach(plight);
@@ -120,22 +138,31 @@ static void find_causes(struct entry *entries, struct entry *plight)
     }
 }
 
+/*
+ * Lists an unmet precondition in the pair. The first one that makes fencing
+ * unsafe, or keeps the takeover waiting for it, is its `unsafe_fencing`.
+ */
 static void mark_unmet(struct kmr_info_pair *pair,
                        struct kmr_ctl_finding *finding)
 {
     const struct kmr_ctl_condition *row = finding->row;
     bool awaits_fencing = kmr_ctl_pair_status_needs_fencing(pair) &&
                           kmr_ctl_pair_status_is(pair, "protected");
+    bool refuses_boots = row->refuses & KMR_CTL_OCCASION_BOOT;
+    bool stalls_takeover =
+        awaits_fencing && (row->flags & KMR_CTL_ROW_STALLS_FENCING);
 
     KMR_CTL_APPEND(pair->unmet, &finding->unmet);
-    if (!pair->has_unsafe_fencing &&
-        ((row->refuses & KMR_CTL_OCCASION_BOOT) ||
-         (awaits_fencing && (row->flags & KMR_CTL_ROW_STALLS_FENCING)))) {
+    if (!pair->has_unsafe_fencing && (refuses_boots || stalls_takeover)) {
         KMR_INFO_SET(pair, unsafe_fencing, finding->unmet.text);
     }
 }
 
-/* Reduces the `entries` of all cases to those of `pair`. */
+/*
+ * Reduces the `entries` of all findings to those of `pair`, in three passes.
+ * The first drops those about other VMs, and the second marks the causes. Only
+ * then can the third drop what neither is a cause nor counts by itself.
+ */
 static void diagnose_pair(struct kmr_info_pair *pair, struct entry *entries,
                           size_t count)
 {
@@ -188,6 +215,7 @@ struct kmr_ctl_finding **kmr_ctl_root_cause_diagnose(
     kmr_ctl_order_evaluate(facts, KMR_CTL_PART_INCIDENT);
 
     size_t count = kmr_info_count(facts->findings);
+    /* The spare entry keeps the arrays from being NULL without findings. */
     g_autofree struct entry *all = g_new0(struct entry, count + 1);
     g_autofree struct entry *worst = g_new0(struct entry, count + 1);
 
@@ -207,6 +235,7 @@ struct kmr_ctl_finding **kmr_ctl_root_cause_diagnose(
         vm->pair->stale |= vm->isolated;
         keep_worst(worst, own, count);
     }
+    /* The status gets `worst`. The caller gets all, each at its worst. */
     for (size_t i = 0; i < count; i++) {
         if (worst[i].finding) {
             all[i] = worst[i];

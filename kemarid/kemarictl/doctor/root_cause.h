@@ -5,6 +5,10 @@
 /*
  * Makes the diagnosis that each interface shows: the conditions of each VM and
  * of the cluster, with the worst first, and a cause before its consequences.
+ *
+ * A plight is a way in which a guest is worse off than intended, such as being
+ * down. The row of a finding may be one (`is`), or be a possible cause of some
+ * (`explains`); see condition.h.
  */
 
 #include "kemarictl/doctor/order.h"

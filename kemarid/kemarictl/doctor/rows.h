@@ -2,7 +2,23 @@
 #ifndef KMR_KEMARICTL_DOCTOR_ROWS_H
 #define KMR_KEMARICTL_DOCTOR_ROWS_H
 
-/* The lists of conditions for order.c, and what their checks share. */
+/*
+ * The lists of conditions for order.c, and what their checks share.
+ *
+ * Each file rows_*.c has checks, and below them a list of rows (condition.h).
+ * KMR_CTL_UNMET() reports a case of the row whose check runs, or of the later
+ * row that `.row` names. Its other arguments fill in the words in braces in
+ * that row's texts, so each row decides what `.name`, `.value` and `.wanted`
+ * mean.
+ *
+ * The comment above a row is its line in docs/preconditions.md, and may
+ * continue that of the row before. For a precondition (order.c), it says what
+ * has to hold. For any other row, it says what was found.
+ *
+ * A `pair` is kemarid's status of one VM, and kemarictl.schema.json explains
+ * its members. A missing text is "". So `*pair->primary.node` is true if the
+ * guest has a QEMU.
+ */
 
 #include "core/wait_kind.h"
 #include "kemarictl/doctor/condition.h"
@@ -38,12 +54,16 @@ void kmr_ctl_rows_next_host_check_ports(struct kmr_ctl_facts *facts,
 const struct kmr_info_unmet *kmr_ctl_rows_next_host_obstacle(
     const struct kmr_ctl_facts *facts, const char *node, const char *vm);
 
-/* Reports a sum, with the texts of the optional `obstacle`. */
+/*
+ * Reports a case that repeats the node, the cause and the action of `obstacle`,
+ * as {name}, {value} and {wanted}. Does nothing for NULL.
+ */
 void kmr_ctl_rows_next_host_blame(struct kmr_ctl_facts *facts,
                                   const struct kmr_info_unmet *obstacle);
 
 /*
- * This check reports a host on which only others leave no room for a standby.
+ * This check reports a host that would have the memory for a standby, if guests
+ * and programs outside Kemari did not use it.
  */
 void kmr_ctl_rows_next_host_check_others(struct kmr_ctl_facts *facts,
                                          const struct kmr_ctl_vm_facts *vm);
@@ -55,7 +75,7 @@ bool kmr_ctl_rows_waits_for(const struct kmr_info_pair *pair,
 /* Returns true if a fault of its own node has stopped the guest. */
 bool kmr_ctl_rows_guest_is_stalled(const struct kmr_info_pair *pair);
 
-/* Returns true if an earlier row for this VM has kemarid's reason. */
+/* Returns true if an earlier finding for `vm` already quotes its `reason`. */
 bool kmr_ctl_rows_guest_has_reason(const struct kmr_ctl_facts *facts,
                                    const struct kmr_ctl_vm_facts *vm);
 

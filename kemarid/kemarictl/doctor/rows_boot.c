@@ -7,8 +7,8 @@
 typedef bool host_filter(const struct kmr_info_pair *pair, const char *node);
 
 /*
- * Reports an obstacle if each host that `matters` has one. The first finding is
- * the most basic.
+ * Reports an obstacle if each host that `matters` has one. Of these, it takes
+ * the earliest finding, because the rows have a cause before its consequences.
  */
 static void require_host(struct kmr_ctl_facts *facts,
                          const struct kmr_ctl_vm_facts *vm,
@@ -36,6 +36,7 @@ static void require_host(struct kmr_ctl_facts *facts,
     }
 }
 
+/* Without a list of current replicas, as with shared disks, any node has it. */
 static bool has_data(const struct kmr_info_pair *pair, const char *node)
 {
     const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
@@ -69,7 +70,7 @@ static void check_standby_host(struct kmr_ctl_facts *facts,
     auto own = kmr_ctl_condition_found(facts, "host-link-down",
                                        vm->pair->primary.node);
 
-    /* The other hosts would only look unreachable. */
+    /* If the primary's own link is down, the others only look unreachable. */
     if (own) {
         kmr_ctl_rows_next_host_blame(facts, own);
     } else {
@@ -96,8 +97,9 @@ static const char *exit_reason(const xmlNode *failure)
 }
 
 /*
- * A boot that waits has a newer reason than the last failure. But a node with a
- * stale replica always waits.
+ * Reports the last failed start or promote, unless kemarid now blocks the boot,
+ * which is the newer reason. But it always blocks a boot on a node with a stale
+ * replica, so that says nothing about the failure.
  */
 static void check_failure(struct kmr_ctl_facts *facts,
                           const struct kmr_ctl_vm_facts *vm)
@@ -121,6 +123,7 @@ static void check_failure(struct kmr_ctl_facts *facts,
     }
 }
 
+/* Without quorum or fencing, a boot waits whatever the constraints say. */
 static void check_constraints(struct kmr_ctl_facts *facts,
                               const struct kmr_ctl_vm_facts *vm)
 {

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The causes that lie in a VM's images. */
+/*
+ * The conditions that lie in a VM's images. With replicated disks, each host
+ * has a replica of them. A replica is current if it has the guest's newest
+ * data, and otherwise stale.
+ */
 #include "kemarictl/doctor/rows.h"
 
 static void check_disks(struct kmr_ctl_facts *facts,
@@ -14,7 +18,10 @@ static void check_disks(struct kmr_ctl_facts *facts,
     }
 }
 
-/* A stale replica is not why a guest is down. */
+/*
+ * Returns true if a fault of `replica` is worth a finding. A stale replica is
+ * not why a guest is down, and an operation may be changing the images.
+ */
 static bool matters(const struct kmr_ctl_vm_facts *vm,
                     const struct kmr_info_replica *replica)
 {
@@ -23,6 +30,7 @@ static bool matters(const struct kmr_ctl_vm_facts *vm,
                                            replica->node));
 }
 
+/* The finding "other" means that a path now leads to another file or device. */
 static void check_identities(struct kmr_ctl_facts *facts,
                              const struct kmr_ctl_vm_facts *vm)
 {
@@ -57,7 +65,11 @@ static bool is_explained(const struct kmr_info_replica *replica)
            KMR_INFO_FIND(replica->images, finding, "redefined");
 }
 
-/* `kemarictl provision` would have no source for these images. */
+/*
+ * Reports a guest that is down because each current replica is unusable, or was
+ * changed outside Kemari. `kemarictl provision` would have no source for these
+ * images.
+ */
 static void check_current(struct kmr_ctl_facts *facts,
                           const struct kmr_ctl_vm_facts *vm)
 {

@@ -6,7 +6,7 @@
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/cib_rule.h"
 
-/* Pacemaker 3.0.2 has added the first name. */
+/* These are two names of one property. Pacemaker 3.0.2 has added the first. */
 #define ENABLED "fencing-enabled stonith-enabled"
 
 static void check_enabled(struct kmr_ctl_facts *facts)
@@ -20,6 +20,7 @@ static void check_enabled(struct kmr_ctl_facts *facts)
 
 /* ---- The devices ---- */
 
+/* Without crm_mon's output, a device gets the benefit of the doubt. */
 static bool is_started(const char *device, const void *mon)
 {
     return !mon ||
@@ -36,6 +37,10 @@ static bool has_not_failed(const char *device, const void *mon)
                           device);
 }
 
+/*
+ * Returns true if the watchdog can fence `node`, or a device that passes the
+ * filter `works`. With NULL, any enabled device will do.
+ */
 static bool is_covered(const struct kmr_ctl_facts *facts,
                        const struct kmr_ctl_node_facts *node,
                        kmr_fence_devices_filter *works)
@@ -67,6 +72,7 @@ static void check_started(struct kmr_ctl_facts *facts,
     }
 }
 
+/* Reports a device whose success does not prove that the node is off. */
 static void check_power(struct kmr_ctl_facts *facts,
                         const struct kmr_ctl_node_facts *node)
 {
@@ -109,7 +115,10 @@ static void check_power(struct kmr_ctl_facts *facts,
 
 /* ---- A lost node ---- */
 
-/* Before the fencing, Pacemaker starts nothing on a host that has returned. */
+/*
+ * Returns true if other hosts could take a standby, but Pacemaker runs the VM's
+ * resource on none of them. It starts nothing until each lost node is fenced.
+ */
 static bool waits_for_instance(const struct kmr_ctl_facts *facts,
                                const struct kmr_ctl_vm_facts *vm)
 {
@@ -130,7 +139,10 @@ static bool waits_for_instance(const struct kmr_ctl_facts *facts,
     return has_host;
 }
 
-/* With more voters, and disks of its own, a held guest waits only for votes. */
+/*
+ * A held guest with replicated or reserved disks, and with more than two
+ * voters, waits only for votes.
+ */
 static bool waits_for_fencing(const struct kmr_ctl_facts *facts,
                               const struct kmr_ctl_vm_facts *vm)
 {
@@ -140,8 +152,8 @@ static bool waits_for_fencing(const struct kmr_ctl_facts *facts,
 }
 
 /*
- * Until it has elected a DC, Pacemaker takes each node for unclean. Nobody must
- * be asked to confirm that a member of Corosync is off.
+ * Reports each node whose fencing kemarid waits for. If any VM is held up, it
+ * also reports those that Pacemaker has yet to fence.
  */
 static void check_lost_nodes(struct kmr_ctl_facts *facts)
 {
@@ -151,7 +163,7 @@ static void check_lost_nodes(struct kmr_ctl_facts *facts)
         const struct kmr_info_pair *pair = vm->pair;
 
         waits |= waits_for_fencing(facts, vm);
-        /* Pacemaker need not know that, for example if it is stopped. */
+        /* Pacemaker may not know of this wait, for example if it is stopped. */
         if (kmr_ctl_rows_waits_for(pair, KMR_WAIT_FENCING) &&
             (vm->down || pair->primary.present || pair->standby.present)) {
             KMR_CTL_UNMET(facts, .node = pair->wait_node,
@@ -159,6 +171,10 @@ static void check_lost_nodes(struct kmr_ctl_facts *facts)
         }
     }
     KMR_INFO_EACH(node, facts->nodes) {
+        /*
+         * Until it has elected a DC, Pacemaker takes each node for unclean.
+         * Nobody must be asked to confirm that a member of Corosync is off.
+         */
         if (waits && facts->status->quorate && !node->member.corosync &&
             node != facts->local &&
             kmr_xml_find(node->mon,

@@ -28,12 +28,17 @@ bool kmr_ctl_rows_guest_has_reason(const struct kmr_ctl_facts *facts,
     return false;
 }
 
+/* Reports kemarid's `reason`, or the text `otherwise` if that is empty. */
 static void relay(struct kmr_ctl_facts *facts, const char *reason,
                   const char *otherwise)
 {
     kmr_ctl_condition_relay(facts, *reason ? reason : otherwise);
 }
 
+/*
+ * `unmanaged_on` is a node where plain libvirt runs a domain of this name.
+ * During an adoption or a release, that is expected.
+ */
 static void check_unique(struct kmr_ctl_facts *facts,
                          const struct kmr_ctl_vm_facts *vm)
 {
@@ -60,7 +65,10 @@ static void check_isolated(struct kmr_ctl_facts *facts,
     }
 }
 
-/* Any other reason only names the last action of Pacemaker on this node. */
+/*
+ * kemarid's reason is passed on only for a boot that waits. Any other reason
+ * only names the last action of Pacemaker on this node.
+ */
 static void check_down(struct kmr_ctl_facts *facts,
                        const struct kmr_ctl_vm_facts *vm)
 {
@@ -84,6 +92,7 @@ static void check_held(struct kmr_ctl_facts *facts,
                        const struct kmr_ctl_vm_facts *vm)
 {
     if (kmr_ctl_pair_status_is(vm->pair, "holding") && vm->wanted) {
+        /* Another finding has kemarid's reason, which is not repeated. */
         bool is_told = kmr_ctl_rows_guest_is_stalled(vm->pair) ||
                        kmr_ctl_rows_guest_has_reason(facts, vm);
 
@@ -122,8 +131,8 @@ static void check_network(struct kmr_ctl_facts *facts,
     }
 }
 
-static void check_judged(struct kmr_ctl_facts *facts,
-                         const struct kmr_ctl_vm_facts *vm)
+static void check_target_known(struct kmr_ctl_facts *facts,
+                               const struct kmr_ctl_vm_facts *vm)
 {
     if (kmr_ctl_pair_status_is(vm->pair, "stopped") &&
         vm->target == KMR_CTL_TARGET_UNKNOWN) {
@@ -139,7 +148,11 @@ static void check_qemu_exited(struct kmr_ctl_facts *facts,
     }
 }
 
-/* Without the primary's kemarid, nobody notices that the guest stalls. */
+/*
+ * A pair is stale if one of its nodes does not report. If that is the `owner`,
+ * the node of the last known primary, nobody would notice that the guest
+ * stalls. Otherwise only the protection is in doubt.
+ */
 static void check_reported(struct kmr_ctl_facts *facts,
                            const struct kmr_ctl_vm_facts *vm)
 {
@@ -296,7 +309,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .topic = "guests",
         .severity = KMR_CTL_SEVERITY_UNKNOWN,
         .is = KMR_CTL_PLIGHT_UNJUDGED,
-        .check_vm = check_judged,
+        .check_vm = check_target_known,
         .impact = "The guest is off, maybe on purpose.",
         .cause = "only Pacemaker knows whether it should run",
     },

@@ -9,13 +9,17 @@ static bool is_joining(const struct kmr_ctl_node_facts *node)
                         "self::*[@pending='true' or @unclean='true']");
 }
 
-/* After a blackout, kemarid answers long before Pacemaker has elected a DC. */
+/*
+ * Compares kemarid's view of a node with Pacemaker's. They can differ: after a
+ * blackout, kemarid answers long before Pacemaker has elected a DC.
+ */
 static void check_online(struct kmr_ctl_facts *facts,
                          const struct kmr_ctl_node_facts *node)
 {
     bool is_down = kmr_ctl_pacemaker_is_down(facts->cluster, node->name);
 
     if (!node->member.responsive) {
+        /* Without a status no node is responsive, which proves nothing. */
         if (node->member.present || is_down || is_joining(node)) {
             KMR_CTL_UNMET(facts, .node = node->name);
         }
@@ -44,6 +48,7 @@ static void check_in_service(struct kmr_ctl_facts *facts,
     }
 }
 
+/* `has_libvirt` only says that the survey has the member `libvirt`. */
 static void check_libvirt(struct kmr_ctl_facts *facts,
                           const struct kmr_ctl_node_facts *node)
 {

@@ -52,6 +52,7 @@ static const char *find_newer(const char *release, const char *ours)
 {
     const char *table =
         kmr_ctl_facts_output(KMR_ARGV("apt-cache", "madison", "qemu-utils"));
+    /* This takes VERSION from a column "| EPOCH:VERSION+bN |" of the table. */
     g_autoptr(GRegex) regex =
         g_regex_new(kmr_ctl_text("\\| +\\d+:(\\Q%s.\\E\\S+?)(\\+b\\d+)? +\\|",
                                  release),
@@ -104,9 +105,10 @@ static void check_hook(struct kmr_ctl_facts *facts)
 }
 
 /*
- * KVM logs a page as dirty when it maps it, so each page fault also costs a
- * copy. A kernel without NUMA lacks that setting. Only memory that is not kept
- * is anonymous.
+ * Looks for settings that cause needless page faults. KVM logs a page as dirty
+ * when it maps it, so each fault also costs a copy in a checkpoint. A kernel
+ * without NUMA lacks numa_balancing. THP_SETTING affects only anonymous memory,
+ * and not kept memory, which is on a tmpfs (docs/design/checkpoints.md).
  */
 static void check_paging(struct kmr_ctl_facts *facts)
 {

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The conditions of the node that answers. */
+/*
+ * The conditions of the node that answers. The first rows have no check,
+ * because a command reports them when it gets no status at all (order.h).
+ */
 #include "kemarictl/doctor/rows.h"
 
 #define ANY_WAIT (KMR_CTL_PLIGHT_WAITS | KMR_CTL_PLIGHT_UNREPORTED)
@@ -8,6 +11,7 @@
 #define NO_KEMARID "Guests keep running, but this node cannot take any over."
 #define NO_STATE "The state of the guests is unknown."
 
+/* Returns true if kemarid runs, but is not connected to Corosync. */
 static bool is_outside(const struct kmr_info_status *status)
 {
     return status->present && !status->corosync && !status->quorate;
@@ -27,7 +31,10 @@ static void check_membership(struct kmr_ctl_facts *facts)
     }
 }
 
-/* kemarid knows only the nodes that it has seen since its start. */
+/*
+ * The missing nodes come from the CIB, because kemarid knows only those that it
+ * has seen since its start.
+ */
 static void check_quorum(struct kmr_ctl_facts *facts)
 {
     const char **missing = NULL;

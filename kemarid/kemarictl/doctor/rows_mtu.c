@@ -24,7 +24,10 @@ static void *test_path(void *data)
     return NULL;
 }
 
-/* A wrong MTU can stall Corosync, so its addresses come from its file. */
+/*
+ * Lists the addresses of Corosync and of replication. A wrong MTU can stall
+ * Corosync, so its addresses come from its file.
+ */
 static const char **list_hosts(const struct kmr_ctl_facts *facts)
 {
     g_autofree char *config = NULL;

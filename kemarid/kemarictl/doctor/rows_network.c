@@ -22,6 +22,7 @@ static void check_link(struct kmr_ctl_facts *facts, const char *address)
     }
     long mbit_s = kmr_links_interface_mbit(KMR_SYS_NET, name);
 
+    /* The speed is 0 if the NIC does not tell it. */
     if (mbit_s == 0) {
         kmr_ctl_condition_pass(facts, name);
     } else if (mbit_s < LINK_MIN_MBIT_S) {
@@ -38,7 +39,7 @@ static void check_links(struct kmr_ctl_facts *facts)
     g_auto(GStrv) links = kmr_links_split(facts->health.replication_address);
 
     KMR_INFO_EACH(address, links) {
-        /* Another lookup could take long, and would find no NIC. */
+        /* If a name did not resolve, a new lookup would only take long. */
         if (g_hostname_is_ip_address(address) ||
             !kmr_ctl_condition_found(facts, "name-unresolved",
                                      facts->local->name)) {
@@ -47,7 +48,10 @@ static void check_links(struct kmr_ctl_facts *facts)
     }
 }
 
-/* The node that runs a guest reports on it. */
+/*
+ * Only the node that runs a guest reports on it. If a protected guest has NICs
+ * that are "unchecked" without a reason, its probes are switched off.
+ */
 static void check_probes(struct kmr_ctl_facts *facts,
                          const struct kmr_ctl_vm_facts *vm)
 {

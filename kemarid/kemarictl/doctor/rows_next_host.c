@@ -6,6 +6,7 @@
 #include "kemarictl/doctor/rows.h"
 #include "kemarictl/vm/cib_rule.h"
 
+/* The list is empty for a VM that neither has a standby nor seeks one. */
 static struct kmr_ctl_node_facts **list_third_hosts(
     const struct kmr_ctl_facts *facts, const struct kmr_ctl_vm_facts *vm)
 {
@@ -53,7 +54,7 @@ const struct kmr_info_unmet *kmr_ctl_rows_next_host_obstacle(
 
 /* ---- What excludes a host ---- */
 
-/* One obstacle is enough for a host. */
+/* Reports the case, unless its node already has an obstacle for this VM. */
 static void exclude(struct kmr_ctl_facts *facts, struct kmr_ctl_case found)
 {
     if (!kmr_ctl_rows_next_host_obstacle(facts, found.node, facts->vm->name)) {
@@ -69,7 +70,10 @@ void kmr_ctl_rows_next_host_check_ports(struct kmr_ctl_facts *facts,
                               NULL };
     struct kmr_ctl_node_facts **hosts = list_next_hosts(facts, vm);
 
-    /* Each attempt to synchronize would seem to be a recovery. */
+    /*
+     * A standby that is not in sync yet is checked, too. Otherwise the finding
+     * would vanish during each attempt to synchronize.
+     */
     if (vm->pair->standby.present && vm->seeks_standby) {
         KMR_CTL_APPEND(hosts,
                        kmr_ctl_facts_node(facts, vm->pair->standby.node));
@@ -91,7 +95,11 @@ void kmr_ctl_rows_next_host_check_ports(struct kmr_ctl_facts *facts,
     }
 }
 
-/* With clone-max, Pacemaker starts an instance there only when one is lost. */
+/*
+ * Reports each third host without an instance of the VM's clone. With
+ * clone-max, that is normal: Pacemaker starts one there only when another is
+ * lost.
+ */
 static void check_instances(struct kmr_ctl_facts *facts,
                             const struct kmr_ctl_vm_facts *vm)
 {
@@ -114,6 +122,7 @@ static void check_instances(struct kmr_ctl_facts *facts,
     }
 }
 
+/* A `kept` replica may not be overwritten until the administrator decides. */
 static void check_replicas(struct kmr_ctl_facts *facts,
                            const struct kmr_ctl_vm_facts *vm)
 {
@@ -198,7 +207,7 @@ void kmr_ctl_rows_next_host_check_others(struct kmr_ctl_facts *facts,
     }
 }
 
-/* ---- The sums ---- */
+/* ---- The sums: rows that apply if no host is left ---- */
 
 void kmr_ctl_rows_next_host_blame(struct kmr_ctl_facts *facts,
                                   const struct kmr_info_unmet *obstacle)
@@ -226,6 +235,7 @@ static const struct kmr_info_unmet *find_last_obstacle(
     return obstacle;
 }
 
+/* The VM is not known yet. With "" for it, only obstacles to all VMs count. */
 static void check_first_standby(struct kmr_ctl_facts *facts)
 {
     auto own = kmr_ctl_rows_next_host_obstacle(facts, facts->local->name, "");
@@ -241,7 +251,10 @@ static void check_first_standby(struct kmr_ctl_facts *facts)
                                      : find_last_obstacle(facts, others, ""));
 }
 
-/* A VM with only two hosts gets its next standby when the lost one is back. */
+/*
+ * A VM with only two hosts gets its next standby on the primary's present node,
+ * once that is back. Only its blocked ports or its lack of memory count then.
+ */
 static void check_next_standby(struct kmr_ctl_facts *facts,
                                const struct kmr_ctl_vm_facts *vm)
 {

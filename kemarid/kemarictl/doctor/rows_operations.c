@@ -3,6 +3,7 @@
 #include "kemarictl/doctor/rows.h"
 #include "kemarictl/util/json.h"
 
+/* The rows "kemarid-too-old" and "kemarid-missing" have the other causes. */
 static void check_responsive(struct kmr_ctl_facts *facts)
 {
     KMR_INFO_EACH(member, facts->status->members) {
@@ -29,7 +30,11 @@ static void check_operation(struct kmr_ctl_facts *facts,
     }
 }
 
-/* During a transfer, and after a release, that domain is the guest. */
+/*
+ * Reports a domain that plain libvirt runs under the name of a VM without a
+ * QEMU. During an adoption or a release, and after a release, that domain is
+ * the guest itself.
+ */
 static void check_unmanaged_domain(struct kmr_ctl_facts *facts,
                                    const struct kmr_ctl_vm_facts *vm)
 {

@@ -11,7 +11,7 @@
 
 /* ---- The properties ---- */
 
-/* The default applies whenever no rule matches. */
+/* A set with a rule does not count: the default applies if no rule matches. */
 static void check_policy_set(struct kmr_ctl_facts *facts)
 {
     if (facts->config &&
@@ -26,6 +26,7 @@ static void check_policy_set(struct kmr_ctl_facts *facts)
 static kmr_err set_policy(xmlNode *config)
 {
     xmlNode *options = kmr_xml_ensure_child(config, "crm_config");
+    /* A rule would limit the setting, so it then gets a set of its own. */
     const char *id = kmr_xml_find(options, "*[@id='" BOOTSTRAP "']/rule")
                          ? "kemari-options"
                          : BOOTSTRAP;
@@ -50,7 +51,10 @@ static void check_policy(struct kmr_ctl_facts *facts)
     }
 }
 
-/* A rule may set these for a planned time, so the present value counts. */
+/*
+ * Reports the cluster option `arg.text` if it is true. A rule may set it for a
+ * planned time, so crm_mon's present value counts, and not the CIB.
+ */
 static void forbid_option(struct kmr_ctl_facts *facts)
 {
     if (kmr_xml_findf(facts->mon, "summary/cluster_options[@%s='true']",
@@ -67,7 +71,10 @@ static const char *clone_of(const struct kmr_ctl_vm_facts *vm)
                            "(parent::clone | parent::master)/@id");
 }
 
-/* A guest outlives a stop that nobody has asked for (core/guest_end.h). */
+/*
+ * Reports a guest that runs where Pacemaker has no active resource for it. A
+ * guest outlives a stop that nobody has asked for (core/guest_end.h).
+ */
 static void check_monitored(struct kmr_ctl_facts *facts,
                             const struct kmr_ctl_vm_facts *vm)
 {
@@ -139,6 +146,10 @@ static void check_clone_max(struct kmr_ctl_facts *facts,
 
 /* ---- The colocations ---- */
 
+/*
+ * Reports a protected VM that has no promoted instance, and that is in a
+ * mandatory colocation of promoted roles.
+ */
 static void check_promoted(struct kmr_ctl_facts *facts,
                            const struct kmr_ctl_vm_facts *vm)
 {
@@ -171,7 +182,10 @@ static const struct kmr_ctl_vm_facts *vm_of(const struct kmr_ctl_facts *facts,
     return NULL;
 }
 
-/* The members of a sequential set are all kept apart from each other. */
+/*
+ * Reports each other VM of `constraint` that runs on the node of `vm`. The
+ * members of a sequential set are all kept apart from each other.
+ */
 static void check_apart_from(struct kmr_ctl_facts *facts,
                              const struct kmr_ctl_vm_facts *vm,
                              const xmlNode *constraint)
@@ -192,7 +206,10 @@ static void check_apart_from(struct kmr_ctl_facts *facts,
     }
 }
 
-/* A takeover ignores the constraints, but the next boot does not. */
+/*
+ * Checks the VM's colocations with the score -INFINITY, apart from those with
+ * several sets. A takeover ignores them, but the next boot does not.
+ */
 static void check_apart(struct kmr_ctl_facts *facts,
                         const struct kmr_ctl_vm_facts *vm)
 {

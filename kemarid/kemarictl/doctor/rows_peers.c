@@ -4,7 +4,10 @@
 #include "core/wire.h"
 #include "kemarictl/doctor/rows.h"
 
-/* A kemarid with another key is a member, but none of its messages counts. */
+/*
+ * Reports a node that is online in Pacemaker, but not among kemarid's `nodes`.
+ * A kemarid with another key is a member, but none of its messages counts.
+ */
 static void check_kemarid(struct kmr_ctl_facts *facts)
 {
     if (!facts->status->present) {
@@ -22,7 +25,10 @@ static void check_kemarid(struct kmr_ctl_facts *facts)
     }
 }
 
-/* A node with Kemari 0.3 is refused only because of such a node. */
+/*
+ * While a node has too old a protocol, those with Kemari 0.3 are refused, too.
+ * Only the old one is reported, because it is the cause.
+ */
 static void check_protocol(struct kmr_ctl_facts *facts)
 {
     KMR_INFO_EACH(member, facts->status->members) {
@@ -73,6 +79,11 @@ static const char *find_impatient(const struct kmr_ctl_facts *facts,
     return NULL;
 }
 
+/*
+ * The survey names a bond only if all heartbeats of the node use it. Either
+ * some host's timeouts are too short for its pause, or they delay each
+ * takeover.
+ */
 static void check_common_bond(struct kmr_ctl_facts *facts,
                               const struct kmr_ctl_node_facts *node)
 {

@@ -14,7 +14,10 @@ static void check_suspended(struct kmr_ctl_facts *facts,
     }
 }
 
-/* `arg.number` is true for a standby that exists, and is synchronized. */
+/*
+ * This check serves two rows. `arg.number` is true for "standby-syncing", and
+ * false for "standby-missing".
+ */
 static void check_standby(struct kmr_ctl_facts *facts,
                           const struct kmr_ctl_vm_facts *vm)
 {
@@ -24,10 +27,13 @@ static void check_standby(struct kmr_ctl_facts *facts,
     if (!vm->seeks_standby || syncs != facts->row->arg.number) {
         return;
     }
-    /* Another row has the reason of a guest that does not run. */
-    if (*pair->reason && !kmr_ctl_rows_guest_is_stalled(pair) &&
-        !g_str_equal(pair->reason_code, "guest-paused") &&
-        !*pair->unmanaged_on && !kmr_ctl_rows_guest_has_reason(facts, vm)) {
+    /* kemarid has only one reason for each VM, and another row may have it. */
+    bool is_told = kmr_ctl_rows_guest_is_stalled(pair) ||
+                   g_str_equal(pair->reason_code, "guest-paused") ||
+                   *pair->unmanaged_on ||
+                   kmr_ctl_rows_guest_has_reason(facts, vm);
+
+    if (*pair->reason && !is_told) {
         kmr_ctl_condition_relay(facts, pair->reason);
     } else {
         KMR_CTL_UNMET(facts, .value = syncs ? "the standby is not in sync yet"
@@ -44,7 +50,10 @@ static void check_standby_storage(struct kmr_ctl_facts *facts,
     }
 }
 
-/* Without `arg.text`, this reports each state that has no row of its own. */
+/*
+ * Reports a guest's network in the state `arg.text`. Without that text, it
+ * reports each state but the `named` ones, which have rows of their own.
+ */
 static void check_network(struct kmr_ctl_facts *facts,
                           const struct kmr_ctl_vm_facts *vm)
 {
@@ -54,7 +63,7 @@ static void check_network(struct kmr_ctl_facts *facts,
     const char *state = facts->row->arg.text;
     bool matches = state ? g_str_equal(network->state, state)
                          : !g_strv_contains(named, network->state);
-    /* Only a standby can probe the network. */
+    /* The probes need a standby, so "unchecked" is normal without one. */
     bool applies =
         kmr_ctl_pair_status_is(vm->pair, "protected") ||
         (vm->lacks_standby && !g_str_equal(network->state, "unchecked"));
@@ -89,6 +98,7 @@ static void check_critical_nodes(struct kmr_ctl_facts *facts,
     }
 }
 
+/* A changed disk is left to the row "disk-redefined". */
 static void check_definition(struct kmr_ctl_facts *facts,
                              const struct kmr_ctl_vm_facts *vm)
 {

@@ -3,7 +3,10 @@
 #include "kemarictl/doctor/rows.h"
 #include "kemarictl/util/program.h"
 
-/* Only root can read Corosync's configuration. */
+/*
+ * Corosync's node list has to agree with the CIB. Only root can read it, so
+ * this is false for other users, who could not check the quorum options either.
+ */
 static bool has_two_nodes(const struct kmr_ctl_facts *facts)
 {
     return kmr_info_count(facts->nodes) == 2 &&

@@ -70,6 +70,7 @@ static void check_emulator(struct kmr_ctl_facts *facts,
     }
 }
 
+/* Passes kemarid's reason on, if no other finding has it. */
 static void check_remark(struct kmr_ctl_facts *facts,
                          const struct kmr_ctl_vm_facts *vm)
 {

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What the doctor finds when it compares the reports of the nodes. */
+/*
+ * What the doctor finds when it compares the reports of the nodes. Here, a
+ * node's `survey` is its report (report.h).
+ */
 
 #include "kemarictl/doctor/rows.h"
 #include "kemarictl/util/json.h"
@@ -18,6 +21,7 @@ static void check_answered(struct kmr_ctl_facts *facts,
     }
 }
 
+/* This also adds the line for equal versions, of both Kemari and QEMU. */
 static void compare_emulators(struct kmr_ctl_facts *facts)
 {
     kmr_ctl_condition_compare(facts);
@@ -48,6 +52,7 @@ static void compare_config(struct kmr_ctl_facts *facts, const char *resource)
     }
 }
 
+/* Each node with a resource repeats its finding, but duplicates are dropped. */
 static void compare_configs(struct kmr_ctl_facts *facts,
                             const struct kmr_ctl_node_facts *node)
 {
@@ -110,7 +115,10 @@ static void compare_cpus(struct kmr_ctl_facts *facts)
                   "`virsh cpu-baseline` computes");
 }
 
-/* The memory in use includes the standbys. */
+/*
+ * Checks that the memory in use, which includes the standbys, would fit without
+ * the largest host. With only one host, there is nothing to report.
+ */
 static void compare_memory(struct kmr_ctl_facts *facts)
 {
     const struct kmr_ctl_node_facts *largest = facts->surveyed[0];

@@ -15,6 +15,9 @@
 #include "storage/image.h"
 
 #define CRMSH_PAGE "the manual's page on crmsh"
+/* These are the timeouts in the resource agent's metadata. */
+#define DEMOTE_TIMEOUT_S 240
+#define STOP_TIMEOUT_S 120
 
 /* pcs is not in the PATH of an ordinary user. */
 static void check_pcs(struct kmr_ctl_facts *facts)
@@ -43,6 +46,7 @@ static bool is_replicated(const xmlNode *primitive)
 {
     const char *storage = storage_of(primitive);
 
+    /* A resource may also say "own" for this mode. */
     return g_str_equal(storage, "replicated") || g_str_equal(storage, "own");
 }
 
@@ -101,9 +105,10 @@ static void check_operations(struct kmr_ctl_facts *facts,
     if (kmr_xml_find(primitive, "operations/op[@name='demote' or "
                                 "@name='stop'][@on-fail!='block']")) {
         KMR_CTL_UNMET(facts, .row = "on-fail-set", .name = id,
-                      .wanted = kmr_ctl_text("%s %s",
-                                             restate(primitive, "demote", 240),
-                                             restate(primitive, "stop", 120)));
+                      .wanted = kmr_ctl_text(
+                          "%s %s",
+                          restate(primitive, "demote", DEMOTE_TIMEOUT_S),
+                          restate(primitive, "stop", STOP_TIMEOUT_S)));
     }
 }
 
@@ -138,11 +143,14 @@ static void check_migration(struct kmr_ctl_facts *facts,
     }
 }
 
-/* `wanted` is the value in KMR_CTL_META. */
+/*
+ * Returns true if the option `name` serves the purpose of `wanted`, its value
+ * in KMR_CTL_META. That is a flag, INFINITY, or a timeout.
+ */
 static bool has_option(const xmlNode *primitive, const char *name,
                        const char *wanted)
 {
-    /* Pacemaker reads the flags and clone-min only from the clone. */
+    /* Pacemaker reads the flags and clone-min=1 only from the clone. */
     if (kmr_ctl_cib_is_true(wanted)) {
         return kmr_ctl_cib_is_true(kmr_ctl_cib_meta(primitive->parent, name));
     }
@@ -174,7 +182,10 @@ static void check_clone(struct kmr_ctl_facts *facts, const xmlNode *primitive)
     }
 }
 
-/* An adoption by release 0.3 has copied it from the former resource. */
+/*
+ * Pacemaker counts a clone's utilization on each host. An adoption by release
+ * 0.3 has copied one from the former resource.
+ */
 static void check_utilization(struct kmr_ctl_facts *facts,
                               const xmlNode *primitive)
 {

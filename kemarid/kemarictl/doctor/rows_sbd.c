@@ -4,7 +4,7 @@
 #include "kemarictl/doctor/property.h"
 #include "kemarictl/doctor/rows.h"
 
-/* Pacemaker 3.0.2 has added the first name of each pair. */
+/* Each property has two names. Pacemaker 3.0.2 has added the first. */
 #define WATCHDOG_TIMEOUT "fencing-watchdog-timeout stonith-watchdog-timeout"
 #define FENCER_TIMEOUT "fencing-timeout stonith-timeout"
 
@@ -39,7 +39,10 @@ static long longest_sbd_s(const struct kmr_ctl_facts *facts)
     return longest_s;
 }
 
-/* A negative value means twice SBD's own timeout. */
+/*
+ * Returns after how long Pacemaker takes a lost node for reset. A negative
+ * `timeout` means twice SBD's own, `sbd_s`, which is 0 if unknown.
+ */
 static long assumed_s(const struct kmr_ctl_property *timeout, long sbd_s)
 {
     long value = kmr_ctl_property_seconds(timeout);
@@ -71,6 +74,7 @@ static long qdevice_sync_s(void)
                : 0;
 }
 
+/* A survey has an `sbd_s` of 0 if the node has no configuration of SBD. */
 static void check_config(struct kmr_ctl_facts *facts,
                          const struct kmr_ctl_node_facts *node)
 {
@@ -104,6 +108,10 @@ static void check_qdevice(struct kmr_ctl_facts *facts)
     }
 }
 
+/*
+ * An isolated node has to reset itself (`reset_s`) before Pacemaker takes it
+ * for fenced (`fenced_s`).
+ */
 static void check_timeout(struct kmr_ctl_facts *facts)
 {
     long sbd_s = longest_sbd_s(facts);
@@ -113,6 +121,7 @@ static void check_timeout(struct kmr_ctl_facts *facts)
         long fenced_s = assumed_s(timeout, sbd_s);
 
         if (fenced_s != 0 && fenced_s <= reset_s) {
+            /* The row's {value} is this text, in place of the property's. */
             timeout->value =
                 kmr_ctl_text("%ld s, but counts as fenced after %ld s", reset_s,
                              fenced_s);
@@ -138,6 +147,7 @@ static void check_patience(struct kmr_ctl_facts *facts)
 
         if (watchdog_s >=
             (limit_s > 0 ? limit_s : FENCER_DEFAULT_TIMEOUT_S) * 6 / 5) {
+            /* The row's {value} is the watchdog's time, not the property's. */
             limit->value = kmr_ctl_text("%ld", watchdog_s);
             kmr_ctl_property_report(facts, limit,
                                     kmr_ctl_text("%ld", 2 * watchdog_s));

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What the doctor finds about this node's daemons. */
+/*
+ * What the doctor finds about this node's daemons, the size of the cluster, its
+ * fencing, and Corosync's encryption.
+ */
 #include <unistd.h>
 
 #include "cluster/cmap.h"
@@ -25,6 +28,7 @@ static void check_kemarid(struct kmr_ctl_facts *facts)
     }
 }
 
+/* `watched` is either "watched", or the reason why kemari-mced does not. */
 static void check_monitoring(struct kmr_ctl_facts *facts)
 {
     bool ok =
@@ -49,7 +53,10 @@ static void check_monitoring(struct kmr_ctl_facts *facts)
     }
 }
 
-/* docs/two-hosts.md and install.md have these arrangements. */
+/*
+ * Says which failures a small cluster survives. These are remarks, and not
+ * faults. docs/two-hosts.md and install.md describe the arrangements.
+ */
 static void describe_quorum(struct kmr_ctl_facts *facts)
 {
     unsigned nodes = kmr_cmap_count_nodes();
@@ -108,7 +115,7 @@ static void check_fencing_tested(struct kmr_ctl_facts *facts)
     }
 }
 
-/* Returns a text of `totem`, or else `preset`. */
+/* Returns totem.NAME from corosync-cmapctl's output `totem`, or `preset`. */
 static const char *totem_option(const char *totem, const char *name,
                                 const char *preset)
 {

@@ -13,8 +13,11 @@
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define FULL_PERCENT 90U
 
-/* Returns false if `seen`, the file systems and pools so far, has `name`. */
-static bool is_first(const char ***seen, const char *name)
+/*
+ * Adds `name` to `seen`, the file systems and thin pools that were checked.
+ * Returns false if it was there already.
+ */
+static bool note_once(const char ***seen, const char *name)
 {
     if (kmr_info_contains(*seen, name)) {
         return false;
@@ -36,8 +39,10 @@ static void check_pool(struct kmr_ctl_facts *facts, const char ***seen,
         return;
     }
     if (!err) {
+        /* Only a thin volume has a pool that can fill up. */
         if (!volume.pool[0] ||
-            !is_first(seen, kmr_ctl_text("%s/%s", volume.group, volume.pool))) {
+            !note_once(seen,
+                       kmr_ctl_text("%s/%s", volume.group, volume.pool))) {
             return;
         }
         err = CATCH(&error, kmr_ctl_lvm_space(&volume, &pool));
@@ -75,7 +80,7 @@ static void check_path(struct kmr_ctl_facts *facts, const char ***seen,
     if (kmr_ctl_lvm_is_volume(path)) {
         check_pool(facts, seen, path);
     } else if (!S_ISBLK(file.st_mode) &&
-               is_first(seen, kmr_ctl_text("%ju", (uintmax_t)file.st_dev))) {
+               note_once(seen, kmr_ctl_text("%ju", (uintmax_t)file.st_dev))) {
         unsigned percent = kmr_file_used_percent(path, NULL);
 
         if (percent >= FULL_PERCENT) {

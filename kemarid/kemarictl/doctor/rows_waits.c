@@ -8,7 +8,11 @@ bool kmr_ctl_rows_waits_for(const struct kmr_info_pair *pair,
     return g_str_equal(pair->waits_for, kmr_wait_kind_text(kind));
 }
 
-/* Of two voters, one may decide alone once the other is fenced. */
+/*
+ * Reports a held guest that misses at least half of its voters. Of only two,
+ * one may decide alone once the other is fenced. A wait for lost votes has the
+ * row "votes-lost".
+ */
 static void check_majority(struct kmr_ctl_facts *facts,
                            const struct kmr_ctl_vm_facts *vm)
 {
@@ -25,6 +29,7 @@ static void check_majority(struct kmr_ctl_facts *facts,
     }
 }
 
+/* Returns the plight (condition.h) of a VM for which kemarid waits. */
 static unsigned plight_of(const struct kmr_ctl_vm_facts *vm)
 {
     if (vm->isolated) {
@@ -52,11 +57,18 @@ static bool has_cause(const struct kmr_ctl_facts *facts,
     return false;
 }
 
+/*
+ * Reports a wait of the kind `arg.number`, unless an earlier finding has better
+ * advice.
+ */
 static void check_wait(struct kmr_ctl_facts *facts,
                        const struct kmr_ctl_vm_facts *vm)
 {
     enum kmr_wait_kind kind = facts->row->arg.number;
-    /* Each cause that is about a node already says how to bring it back. */
+    /*
+     * For a node that is away, any cause already says how to bring it back. For
+     * other waits, only a cause that replaces kemarid's advice counts.
+     */
     unsigned flags = kind == KMR_WAIT_NODE ? 0 : KMR_CTL_ROW_REPLACES_ADVICE;
 
     if (kmr_ctl_rows_waits_for(vm->pair, kind) && !vm->deleted &&

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Inspects this node's settings, and what the VMs need here. */
+/*
+ * Inspects this node's settings, and what the VMs need here. It also has the
+ * task through which kemarid gets that survey.
+ */
 #include "kemarictl/doctor/survey.h"
 
 #include <errno.h>
@@ -64,6 +67,7 @@ void kmr_ctl_survey_settings(struct kmr_info_survey *survey)
     long debian_s = sbd_timeout_s("/etc/default/sbd");
     long others_s = sbd_timeout_s("/etc/sysconfig/sbd");
 
+    /* This is 0 if the node has neither file. */
     KMR_INFO_SET(survey, sbd_s, MAX(debian_s, others_s));
     KMR_INFO_SET(survey, vote_only, kmr_ctl_settings()->vote_only);
     KMR_INFO_SET(survey, lock_manager, kmr_image_has_lock_manager());
@@ -92,11 +96,13 @@ static bool resolves(const char *const *getent)
                kmr_ctl_program_run(getent, NULL, LOOKUP_TIMEOUT_MS, NULL)) == 0;
 }
 
-/* Notes a host name that is not in /etc/hosts. */
-static void look_up(struct kmr_info_survey *survey, const char *name)
+/* Notes a host name that is not in /etc/hosts, and whether it resolves. */
+static void note_host_name(struct kmr_info_survey *survey, const char *name)
 {
-    if (!*name || g_hostname_is_ip_address(name) || strchr(name, '%') ||
-        kmr_info_count(survey->names) >= NAMES_MAX ||
+    /* A percent sign begins the scope of an IPv6 address. */
+    bool is_address = g_hostname_is_ip_address(name) || strchr(name, '%');
+
+    if (!*name || is_address || kmr_info_count(survey->names) >= NAMES_MAX ||
         KMR_INFO_FIND(survey->names, name, name) ||
         resolves(KMR_ARGV("getent", "-s", "files", "hosts", "--", name))) {
         return;
@@ -109,7 +115,10 @@ static void look_up(struct kmr_info_survey *survey, const char *name)
     KMR_CTL_APPEND_COPY(survey->names, entry);
 }
 
-/* `kemarictl provision` creates an image, unless the VM has a `config` file. */
+/*
+ * Notes a lack if `path` does not exist. Its kind is "image" if `kemarictl
+ * provision` can create it, which it cannot for a VM with a `config` file.
+ */
 static void require_file(struct kmr_info_survey *survey,
                          const struct kmr_ctl_definition *definition,
                          const char *path, bool is_image)
@@ -177,6 +186,7 @@ static void inspect_vm(struct kmr_info_survey *survey, const xmlNode *primitive)
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
         kmr_ctl_definition_of_primitive(primitive);
 
+    /* The doctor has a row of its own for a missing definition in the CIB. */
     if (!definition || !definition->domain) {
         struct kmr_ctl_vm_resource resource =
             kmr_ctl_vm_resource_parse(primitive);
@@ -190,8 +200,9 @@ static void inspect_vm(struct kmr_info_survey *survey, const xmlNode *primitive)
 
     inspect_files(survey, definition);
     KMR_XML_EACH(server, root, "devices/disk//source/host/@name") {
-        look_up(survey, kmr_ctl_xml_str(server, "."));
+        note_host_name(survey, kmr_ctl_xml_str(server, "."));
     }
+    /* A macvtap NIC needs the host's device below it. */
     KMR_XML_EACH(lower, root, "devices/interface[@type='direct']/source/@dev") {
         const char *device = kmr_ctl_xml_str(lower, ".");
 
@@ -229,7 +240,10 @@ static void inspect_bridges(struct kmr_info_survey *survey,
     }
 }
 
-/* kemarid runs as root, so the reserved blocks count as free. */
+/*
+ * kemarid runs as root, so the reserved blocks count as free. A file system
+ * without a fixed number of blocks or files reports 0 as its total.
+ */
 static bool is_state_full(void)
 {
     struct statvfs fs;
@@ -254,7 +268,7 @@ void kmr_ctl_survey_inspect(const struct kmr_ctl_cluster *cluster,
         return;
     }
     KMR_INFO_EACH(link, links) {
-        look_up(survey, link);
+        note_host_name(survey, link);
     }
     KMR_INFO_SET(survey, link_down, kmr_ctl_ports_are_down(links));
     KMR_INFO_SET(survey, unreachable,
@@ -269,7 +283,8 @@ void kmr_ctl_survey_inspect(const struct kmr_ctl_cluster *cluster,
 
 /*
  * Returns the list `names` as addresses, to g_free(). A name that only DNS
- * knows stays as it is, or the timeouts would change with each outage.
+ * knows stays as it is. kemarid derives its default timeouts from the bonds
+ * below these addresses, and those must not change with each outage of DNS.
  */
 static char *to_addresses(const char *names)
 {

@@ -14,7 +14,10 @@
 #include "common/info_type.h"
 #include "kemarictl/vm/cluster.h"
 
-/* The `kind` is "image", "file", "config", "bridge" or "multipath". */
+/*
+ * Something that a VM needs, and that the node lacks. The `kind` is "image",
+ * "file" (also for a device or a tool), "config", "bridge" or "multipath".
+ */
 #define KMR_CTL_LACK(X, OPTIONAL) \
     X(resource, TEXT)             \
     X(kind, TEXT)                 \
