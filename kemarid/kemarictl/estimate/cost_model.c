@@ -14,19 +14,27 @@
 
 #include <glib.h>
 
-/* These are the engine's own rules. */
-#define LONE_FACTOR 2 /* group commit, in group-commit.c */
+/*
+ * These are the engine's own rules. After a freeze, output waits for more
+ * replies, for a multiple of the freeze's length that depends on the number of
+ * dialogs (group-commit.c).
+ */
+#define LONE_FACTOR 2
 #define CONCURRENT_FACTOR 16
 #define CONCURRENT_DIALOGS 3.5
 #define GROUP_WAIT_MAX_S 15e-3
-#define OVERLAP_MIN_S 500e-6 /* pipeline.c */
-#define STAGING_TRIGGER 8    /* overload.c */
+/* With a shorter round trip, checkpoints do not overlap (pipeline.c). */
+#define OVERLAP_MIN_S 500e-6
+/* A checkpoint is due when it would fill 1/8 of the buffer (overload.c). */
+#define STAGING_TRIGGER 8
+/* The stream carries larger packets only at this rate (filter-kemari.c). */
 #define SMALL_PACKET_BYTES 1280
-#define BULK_BYTES_PER_S 1e6 /* filter-kemari.c */
+#define BULK_BYTES_PER_S 1e6
 
 /*
- * Those for KVM are the assumptions of tests/bench/native. The others are from
- * its counters, or from the fitting workloads of tests/bench/estimate.py.
+ * These are the costs of a checkpoint. Those for KVM are the assumptions of
+ * tests/bench/native. The others are from its counters, or from the fitting
+ * workloads of tests/bench/estimate.py.
  */
 #define KVM_FREEZE_S 300e-6
 #define TCG_FREEZE_S 150e-6
@@ -41,19 +49,21 @@
 #define WAKEUPS 2 /* of the primary's threads, for a checkpoint and a commit */
 #define TCP_WINDOW_BYTES 1e6
 
+/* These describe the first copy to a new standby. */
 #define SYNC_START_S 3
 #define SYNC_MEMORY_BYTES_PER_S 600e6
 #define SYNC_DISK_BYTES_PER_S 200e6
 
 #define UNCERTAINTY 2      /* The true costs are within this factor. */
 #define COMPRESSION_BEST 4 /* The samples do not show how well it works. */
-#define SPEED_MIN 0.5
-#define OUTLIERS 10 /* One sample in so many is ignored at each end. */
-#define ROUNDS 100
-#define TINY 1e-9
+#define SPEED_MIN 0.5      /* A slower guest is unsuitable. */
+#define OUTLIERS 10        /* One sample in so many is ignored at each end. */
+#define ROUNDS 100         /* of the iteration in settle() */
+#define TINY 1e-9          /* keeps a divisor above 0 */
 
 /* ---- The changes of memory, by the length of an epoch ---- */
 
+/* `x` is an epoch's length, and `y` the pages or bytes that change in it. */
 struct curve {
     size_t count;
     double x[KMR_CTL_COST_POINTS], y[KMR_CTL_COST_POINTS];
@@ -61,7 +71,8 @@ struct curve {
 
 /*
  * A word that changes twice is sent once. So a longer epoch has no fewer
- * changes, and no more for each second. Noise is corrected upward.
+ * changes, and no more for each second. The last two loops raise each point at
+ * which noise breaks one of these rules.
  */
 static struct curve curve_of(const struct kmr_ctl_cost_sample *sample,
                              bool bytes)
@@ -87,6 +98,7 @@ static struct curve curve_of(const struct kmr_ctl_cost_sample *sample,
     return curve;
 }
 
+/* Interpolates linearly from the origin, and is flat behind the last point. */
 static double value_at(const struct curve *curve, double x)
 {
     double last_x = 0, last_y = 0;
@@ -124,12 +136,13 @@ static double ratio(double dividend, double divisor)
     return divisor > 0 ? dividend / divisor : 0;
 }
 
-/* Returns the share of so many pages that has no shadow, and is sent whole. */
+/* Returns the share of these pages that has no shadow, and is sent whole. */
 static double cold_share(const struct guest *guest, double bytes)
 {
     return fmax(0, 1 - guest->setup->shadow_bytes / fmax(bytes, 1));
 }
 
+/* Returns what a checkpoint carries for the memory that changes in an epoch. */
 static double memory_bytes(const struct guest *guest, double epoch_s)
 {
     const struct kmr_ctl_cost_sample *sample = guest->sample;
@@ -146,6 +159,7 @@ static double memory_bytes(const struct guest *guest, double epoch_s)
            cold_pages * KMR_CTL_COST_PAGE_BYTES;
 }
 
+/* Returns all of a checkpoint: devices, memory, disk writes and packets. */
 static double stream_bytes(const struct guest *guest, double epoch_s)
 {
     const struct kmr_ctl_cost_sample *sample = guest->sample;
@@ -219,9 +233,13 @@ static double spacing_s(const struct guest *guest,
 {
     const struct kmr_ctl_cost_sample *sample = guest->sample;
     double trip_s = checkpoint->trip_s, freeze_s = checkpoint->freeze_s;
+    /* If checkpoints overlap, the next one need not wait for a whole trip. */
     bool overlaps = trip_s >= fmax(2 * freeze_s, OVERLAP_MIN_S);
     double turn_s = overlaps ? trip_s / guest->setup->in_flight : trip_s;
-    /* The vCPUs idle when they have answered all clients. */
+    /*
+     * Group commit waits for more replies, but only until the vCPUs idle, which
+     * they do when they have answered all clients.
+     */
     double group_s = sample->dialogs < CONCURRENT_DIALOGS
                          ? LONE_FACTOR * freeze_s
                          : fmin(CONCURRENT_FACTOR * freeze_s,
@@ -252,24 +270,32 @@ static void limit_speed(struct cycle *cycle, double speed,
     }
 }
 
-/* Returns the cycle that follows from the epoch and the speed of `last`. */
+/*
+ * Returns the cycle that follows from the epoch and the speed of `last`. A
+ * cycle is the time from one checkpoint to the next, and its epoch is the work
+ * that the guest does in it: the cycle's length times the speed.
+ */
 static struct cycle next_cycle(const struct guest *guest, struct cycle last)
 {
     const struct kmr_ctl_cost_setup *setup = guest->setup;
     const struct kmr_ctl_cost_sample *sample = guest->sample;
     struct checkpoint each = checkpoint_of(guest, last.epoch_s);
     double space_s = spacing_s(guest, &each), least_s = each.freeze_s + space_s;
+    /* So many packets and writes per second ask for a checkpoint. */
     double outputs =
         last.speed *
         (sample->bursts_per_s + (setup->replicated ? 0 : sample->writes_per_s));
-    /* Without output, the buffer or the timer asks for a checkpoint. */
+    /* Without output, the buffer (`full_s`) or the timer asks for one. */
     double full_s =
         last.epoch_s * setup->staging_bytes / STAGING_TRIGGER / each.bytes;
     double quiet_s = fmin(full_s / last.speed, setup->interval_s + each.trip_s);
     /* The outputs are taken to be a Poisson process. */
     double output_s = least_s + exp(-outputs * least_s) / fmax(outputs, TINY);
     double cycle_s = fmax(least_s, fmin(quiet_s, output_s));
-    /* A client that waits does not get in its own way. */
+    /*
+     * An output is `queued` if another one has just caused a checkpoint. A
+     * client that waits for its reply does not get in its own way.
+     */
     double others =
         fmax(outputs - last.speed * waits_per_s(guest), 1 / quiet_s);
     double queued = setup->period_s > 0 ? 1 : 1 - exp(-others * least_s);
@@ -277,6 +303,7 @@ static struct cycle next_cycle(const struct guest *guest, struct cycle last)
     /* While a reply is queued, the guest serves the other clients. */
     double lost_s =
         each.freeze_s + each.trip_s + queue_s / fmax(sample->dialogs, 1);
+    /* This is the busiest vCPU's load, with its share of the write faults. */
     double load = sample->busy + each.taken_s / last.epoch_s *
                                      ratio(sample->busy, sample->cpus);
     struct cycle next = {
@@ -285,6 +312,7 @@ static struct cycle next_cycle(const struct guest *guest, struct cycle last)
         .latency_s = queue_s + each.freeze_s + each.trip_s,
     };
 
+    /* The lowest of four limits is the speed. First, each wait loses time. */
     limit_speed(&next, 1 / (1 + lost_s * waits_per_s(guest)),
                 each.send_s > lost_s / 2 ? KMR_CTL_COST_LINK
                                          : KMR_CTL_COST_DIALOG);
@@ -294,13 +322,16 @@ static struct cycle next_cycle(const struct guest *guest, struct cycle last)
                              (sample->sent_bytes_per_s +
                               sample->received_bytes_per_s)),
                 KMR_CTL_COST_LINK);
+    /* The vCPUs run only between the freezes. */
     limit_speed(&next, (1 - each.freeze_s / cycle_s) / fmax(load, TINY),
                 KMR_CTL_COST_MEMORY);
+    /* The engine throttles a guest that outruns the staging buffer. */
     limit_speed(&next, full_s / cycle_s, KMR_CTL_COST_LINK);
     next.epoch_s = cycle_s * next.speed;
     return next;
 }
 
+/* Returns the steady state, with the unmeasured costs times `factor`. */
 static struct cycle settle(const struct kmr_ctl_cost_setup *setup,
                            const struct kmr_ctl_cost_sample *sample,
                            double factor)
@@ -399,8 +430,12 @@ static void add_memory(const struct kmr_ctl_cost_setup *setup,
     };
 }
 
-static void judge(const struct kmr_ctl_cost_setup *setup,
-                  struct kmr_ctl_cost *cost)
+/*
+ * `cost->cause` is what limits the speed. If the guest is fast enough even in
+ * the worst case, only doubts about the link remain as a cause.
+ */
+static void set_verdict(const struct kmr_ctl_cost_setup *setup,
+                        struct kmr_ctl_cost *cost)
 {
     if (cost->speed.likely < SPEED_MIN) {
         cost->verdict = KMR_CTL_COST_UNSUITABLE;
@@ -455,6 +490,6 @@ struct kmr_ctl_cost kmr_ctl_cost_model_predict(
     }
     add_memory(setup, &mean, &cost);
     cost.cause = likely.speed < SPEED_MIN ? likely.limit : slowest.limit;
-    judge(setup, &cost);
+    set_verdict(setup, &cost);
     return cost;
 }

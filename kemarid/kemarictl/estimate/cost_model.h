@@ -5,6 +5,11 @@
 /*
  * Predicts what protection costs a guest, from samples of its unprotected
  * activity. These functions are pure. All times are in seconds.
+ *
+ * The engine is Kemari's part of QEMU. For each checkpoint, it freezes the
+ * vCPUs, compares each dirty page with its shadow (a copy of what was sent
+ * last), and puts the changed words into the staging buffer. It holds the
+ * guest's output until the standby has acknowledged that checkpoint.
  */
 
 #include <stddef.h>
@@ -66,8 +71,10 @@ struct kmr_ctl_cost_setup {
     bool kvm, replicated;
     double vcpus, memory_bytes, disk_bytes;
     double staging_bytes, shadow_bytes;
-    double interval_s, period_s, in_flight;
-    double sync_bytes_per_s;
+    double interval_s; /* between the checkpoints of a guest without output */
+    double period_s;   /* a fixed time between all of them, or 0 */
+    double in_flight;  /* how many may be unacknowledged */
+    double sync_bytes_per_s; /* the limit for the first copy */
     bool link_measured, compressed;
     double round_trip_s, link_bytes_per_s; /* what other VMs leave free */
 };

@@ -157,6 +157,7 @@ void kmr_ctl_dialogs_finish(struct kmr_ctl_dialogs *dialogs, double window_s,
     if (window_s > 0) {
         sample->bursts_per_s += dialogs->bursts / window_s;
         sample->turns_per_s += dialogs->turns / window_s;
+        /* A dialog that lasts for the whole window has gaps of that length. */
         sample->dialogs += dialogs->gaps_s / window_s;
     }
     g_clear_pointer(&dialogs->flows, g_hash_table_destroy);

@@ -6,6 +6,9 @@
  * Finds the bursts and the dialogs in a guest's packets. A count of packets
  * cannot tell one client that waits for each reply from many, or from a bulk
  * transfer, but only the first is slowed much by a held reply.
+ *
+ * A burst is what the guest sends at once. A turn is each answer of the guest
+ * in a flow, apart from the first one.
  */
 
 #include <stdint.h>
@@ -25,7 +28,9 @@ struct kmr_ctl_dialogs_packet {
 /* This begins with all members 0, which are private. */
 struct kmr_ctl_dialogs {
     GHashTable *flows;
-    double bursts, turns, gaps_s, burst_s;
+    double bursts, turns;
+    double gaps_s;  /* the sum of the times from one answer to the next */
+    double burst_s; /* when the last burst has begun */
 };
 
 /* Counts the next packet. Its content may be anything. */

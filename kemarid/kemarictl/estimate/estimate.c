@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Collects the samples and the links, and passes them to the model. */
+/*
+ * The command `estimate`. It takes samples of a running guest (observation.h),
+ * measures the links to the other hosts (link_probe.h), passes both to the
+ * model (cost_model.h), and prints the result (prediction.h).
+ */
 #include "kemarictl/estimate/estimate.h"
 
 #include <errno.h>
@@ -27,13 +31,15 @@
 
 #define DEFAULT_S 30
 #define DURATION_MAX_S 86400
-#define SAMPLES_MAX 300 /* In a longer time, they are spread out. */
-#define SAMPLE_PAGES 131072
+#define SAMPLES_MAX 300     /* In a longer time, they are spread out. */
+#define SAMPLE_PAGES 131072 /* of the guest's memory, for each sample */
+/* A brief estimate looks at fewer pages and links. */
 #define BRIEF_PAGES 65536
 #define BRIEF_LINKS 1
 
 #define MIB 1048576.0
 #define BYTES_PER_MBIT 125e3
+/* These two apply if nothing is known about the link. */
 #define ASSUMED_MBIT 1000
 #define ASSUMED_TRIP_S 200e-6
 #define FREE_SHARE_MIN 0.1 /* TCP gives a new stream a part of a full link. */
@@ -41,7 +47,7 @@
 struct estimate {
     struct kmr_info_status *status;
     struct kmr_ctl_observation observation;
-    struct kmr_links *nics;
+    struct kmr_links *nics; /* this node's, for replication */
     struct kmr_ctl_prediction prediction;
 };
 
@@ -66,7 +72,10 @@ static kmr_err begin(struct estimate *estimate, const char *vm)
     return kmr_ctl_observation_begin(&estimate->observation);
 }
 
-/* Returns the traffic of the protected VMs that run here, or go to `peer`. */
+/*
+ * Returns how much of the link is in use: the traffic of the primaries here, or
+ * that to the standbys on `peer`, whichever is more.
+ */
 static double used_bytes_per_s(const struct kmr_info_status *status,
                                const char *peer)
 {
@@ -161,7 +170,7 @@ static void predict(struct estimate *estimate, const GArray *samples,
         kmr_ctl_cost_model_predict(&prediction->setup, all, samples->len);
 }
 
-/* Takes at least one sample. */
+/* Appends samples for `seconds`, but at least one. */
 static kmr_err watch(const struct estimate *estimate, unsigned seconds,
                      size_t pages, bool shows_progress, GArray *samples)
 {
@@ -248,6 +257,7 @@ static int estimate_main(const struct kmr_ctl_args *args)
               stderr);
         return KMR_CTL_USAGE;
     }
+    /* The domain is checked twice, because it may get a standby meanwhile. */
     if (check_domain(vm) != 0 || begin(&estimate, vm) != 0 ||
         watch(&estimate, seconds, SAMPLE_PAGES, args->format == KMR_CTL_TEXT,
               samples) != 0 ||

@@ -18,20 +18,24 @@
 #include "kemarictl/vm/remote.h"
 #include "kemarictl/vm/task.h"
 
-#define MEET_MS 4000
+#define MEET_MS 4000 /* for both ends to connect */
 
 #define PINGS 15
 #define PING_BYTES 64
 #define PING_PAUSE_US 1000 /* As between checkpoints, the peer goes to sleep. */
 #define BURST_MIN_BYTES (16 << 10)
 #define BURST_MAX_BYTES (4 << 20)
-#define BURST_US 2000 /* The bursts stop growing when they take this long. */
-#define BURST_TRIES 4 /* The first ones also open TCP's window. */
-#define PAUSE_FACTOR 4
+#define BURST_US 2000  /* The bursts stop growing when they take this long. */
+#define BURST_TRIES 4  /* The first ones also open TCP's window. */
+#define PAUSE_FACTOR 4 /* A pause is so many times as long as its burst. */
 #define PAUSE_MAX_US 100000 /* After a longer one, TCP would start slowly. */
 #define BURSTS_MAX_US 3000000
 
-/* Without a key, the peer only replies where it will listen. */
+/*
+ * The task "link" runs twice. Without a key, the peer only replies where it
+ * will listen. With one, it runs on both nodes at once: `peer` listens, and
+ * `node` connects and measures.
+ */
 #define LINK_REQUEST(X, OPTIONAL) \
     X(node, TEXT)                 \
     X(peer, TEXT)                 \
@@ -86,7 +90,11 @@ static int compare(const void *left, const void *right)
     return (a > b) - (a < b);
 }
 
-/* `trip_us` is the shortest round trip. */
+/*
+ * Sends ever larger bursts, and gets the best rate. `trip_us` is the shortest
+ * round trip. A burst's time beyond that, `busy_us`, is what it needs on the
+ * link. The shortest try of each size counts.
+ */
 static kmr_err measure_rate(struct kmr_ctl_tls_channel *channel, char *buffer,
                             uint64_t trip_us, double *ret_bytes_per_s)
 {
@@ -97,6 +105,7 @@ static kmr_err measure_rate(struct kmr_ctl_tls_channel *channel, char *buffer,
          size <= BURST_MAX_BYTES && busy_us < BURST_US && kmr_now_us() < end_us;
          size *= 2) {
         busy_us = UINT64_MAX;
+        /* A size that is far too small to be measured is not tried again. */
         for (int i = 0; i < BURST_TRIES && busy_us >= BURST_US / 4; i++) {
             uint64_t us;
 
@@ -125,6 +134,7 @@ static kmr_err measure(struct kmr_ctl_tls_channel *channel, char *buffer,
     TRY(measure_rate(channel, buffer, trips_us[0], &bytes_per_s));
     reply->round_trip_us = (long long)trips_us[PINGS / 2];
     reply->bytes_per_s = (long long)bytes_per_s;
+    /* The size 0 tells the peer that the probe is over. */
     return kmr_ctl_tls_channel_pass(channel, true, (char *)&(uint32_t){ 0 },
                                     sizeof(uint32_t));
 }

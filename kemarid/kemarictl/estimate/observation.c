@@ -73,7 +73,7 @@ static kmr_err read_counters(const char *vm, struct counters *ret_counters)
     return 0;
 }
 
-/* Returns the growth of a counter per second. `both` is the older one first. */
+/* Returns a counter's growth per second, from `both[0]` to `both[1]`. */
 static double rate_of(const struct counters both[2], const char *group,
                       unsigned index, const char *name)
 {
@@ -86,6 +86,7 @@ static double rate_of(const struct counters both[2], const char *group,
 static void add_rates(const struct counters both[2],
                       struct kmr_ctl_cost_sample *sample)
 {
+    /* If libvirt has no CPU times, each vCPU is taken to be fully busy. */
     bool timed = *text_of(both, "vcpu", 0, "time");
 
     for (unsigned i = 0; i < count_of(both, "net.count"); i++) {
@@ -112,7 +113,10 @@ static void add_rates(const struct counters both[2],
     }
 }
 
-/* A volume or a network disk does not tell how much of it is in use. */
+/*
+ * Returns the data of the writable disks. A volume or a network disk does not
+ * tell how much of it is in use, so its capacity counts.
+ */
 static double disk_bytes(const struct kmr_ctl_domain *domain,
                          const struct counters *counters)
 {
@@ -187,6 +191,7 @@ kmr_err kmr_ctl_observation_sample(
         kmr_ctl_ram_sample(observation->qemu.pid,
                            observation->domain->memory_bytes, pages, &sample);
 
+    /* This also frees the rings, so it comes before any failure returns. */
     for (unsigned i = 0; i < rings->len; i++) {
         kmr_ctl_packet_ring_finish(rings->pdata[i], &sample);
     }
@@ -203,7 +208,7 @@ kmr_err kmr_ctl_observation_sample(
     }
     TRY(read_counters(observation->vm, &both[1]));
     add_rates(both, &sample);
-    /* The worst case is one client that waits for each packet. */
+    /* For unseen packets, assume the worst: one client that waits for each. */
     if (!recorded) {
         sample.bursts_per_s = sample.turns_per_s =
             MAX(sample.packets_per_s, sample.bursts_per_s);

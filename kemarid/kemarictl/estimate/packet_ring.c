@@ -26,6 +26,7 @@ struct kmr_ctl_packet_ring {
     double began_s;
 };
 
+/* The kernel stamps the packets with the wall clock. */
 static double now_s(void)
 {
     return (double)kmr_wall_us() / 1e6;
@@ -76,7 +77,10 @@ static bool read_frame(const struct kmr_ctl_packet_ring *ring, size_t index,
     }
     *ret_packet = (struct kmr_ctl_dialogs_packet){
         .time_s = header->tp_sec + header->tp_nsec / 1e9,
-        /* The host receives from a TAP device what the guest sends. */
+        /*
+         * What the guest sends is incoming on a TAP device, but outgoing on a
+         * macvtap device.
+         */
         .from_guest =
             (address->sll_pkttype == PACKET_OUTGOING) == ring->macvtap,
         .protocol = ntohs(address->sll_protocol),

@@ -10,12 +10,15 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/scratch.h"
 
+/* These are the units for printing, in those of the model. */
 #define MBIT (1e6 / 8)
 #define MS 1e-3
 #define PERCENT 1e-2
 #define GIB 1073741824.0
-#define MINUTES_FROM_S 300
-#define BUSY_STRETCH 1.5
+
+#define MINUTES_FROM_S 300 /* A longer time is printed in minutes. */
+#define BUSY_STRETCH 1.5   /* real time for each CPU time, on a busy host */
+/* A guest below both of these is idle. */
 #define IDLE_CPUS 0.05
 #define IDLE_PACKETS_PER_S 10
 
@@ -41,7 +44,10 @@ static const struct {
                                   "no replication link could be measured" },
 };
 
-/* More than two digits would claim a precision that the model lacks. */
+/*
+ * Returns `value` with two significant digits, and at most two decimals. More
+ * would claim a precision that the model lacks.
+ */
 static const char *digits(double value)
 {
     int decimals = value >= 0.995 ? 1 : 2;

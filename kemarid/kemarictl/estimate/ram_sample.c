@@ -56,16 +56,28 @@ struct region {
 
 struct page {
     uint64_t address, hash;
-    bool present, changed, hot;
+    bool present; /* It is resident. */
+    bool changed; /* The last scan has found another hash. */
+    bool hot;     /* It has changed between the first two scans. */
 };
 
 struct sampler {
     int memory, pagemap; /* the process's files in /proc */
-    GArray *pages;       /* by address */
-    size_t stride;       /* Each one stands for so many. */
-    size_t spacing;      /* Each page whose index is a multiple has a copy. */
-    char *copies, *before, *after;
+    GArray *pages;       /* the chosen ones, in the order of the regions */
+    size_t stride;       /* Each of them stands for so many of the guest. */
+
+    /*
+     * A hash does not tell the size of a change. So every `spacing`th page has
+     * a copy. The last scan has found `fresh_copies` of those to be fresh, with
+     * changes of `fresh_bytes` in all.
+     */
+    size_t spacing;
+    char *copies;
     size_t fresh_copies, fresh_bytes;
+
+    char *before, *after; /* the buffers for a probe; a scan uses `after` */
+
+    /* These sums show the host's load. `late_us` is that of the `sleeps`. */
     uint64_t scan_us, scan_cpu_us, sleeps, late_us;
 };
 
@@ -144,10 +156,14 @@ static int find_regions(pid_t pid, uint64_t memory_bytes, GArray *regions)
         }
     }
     g_array_set_size(regions, kept);
+    /* The mappings have to cover over nine tenths of the memory. */
     return left < memory_bytes / 10 ? 0 : -ENXIO;
 }
 
-/* A fixed stride could coincide with one of the guest's. */
+/*
+ * Chooses a random page in each stride. A fixed offset could coincide with a
+ * pattern in the guest's use of its memory.
+ */
 static void choose_pages(struct sampler *sampler, const GArray *regions)
 {
     uint64_t step = sampler->stride * PAGE;
@@ -239,6 +255,10 @@ static int scan_batch(struct sampler *sampler, size_t first)
     uint64_t remote[BATCH_PAGES] = { 0 };
     size_t end = first + 1, count = 0, bytes;
 
+    /*
+     * A batch has the pages that one read of the page map covers. If they are
+     * far apart, each one is read alone.
+     */
     while (end < MIN(first + BATCH_PAGES, sampler->pages->len) &&
            sampler->stride * BATCH_PAGES <= SPAN_PAGES &&
            page_at(sampler, end)->address - base < SPAN_PAGES * PAGE) {
@@ -302,7 +322,10 @@ static void sleep_until(struct sampler *sampler, uint64_t time_us)
     }
 }
 
-/* On a busy host, a probe can take much longer than was planned. */
+/*
+ * Returns the point for the interval that a probe has really had. On a busy
+ * host, that can be much longer than was planned.
+ */
 static struct kmr_ctl_cost_point *point_for(struct kmr_ctl_cost_sample *sample,
                                             uint64_t interval_us)
 {
@@ -371,6 +394,7 @@ static int probe_hot_pages(struct sampler *sampler,
             g_array_append_val(hot, page->address);
         }
     }
+    /* Without probes, the fresh pages still need some time to change. */
     if (hot->len == 0) {
         sleep_until(sampler, kmr_now_us() + HOT_WINDOW_US);
         return 0;
@@ -419,9 +443,9 @@ static void add_totals(const struct sampler *sampler, double window_s,
 static int take_sample(struct sampler *sampler,
                        struct kmr_ctl_cost_sample *sample)
 {
-    uint64_t began_us = kmr_now_us(), second_us, third_us;
+    uint64_t began_us = kmr_now_us(), first_us, second_us, third_us;
 
-    TRY(scan(sampler, &second_us));
+    TRY(scan(sampler, &first_us));
     sleep_until(sampler, began_us + HOT_WINDOW_US);
     TRY(scan(sampler, &second_us));
     TRY(probe_hot_pages(sampler, sample));
