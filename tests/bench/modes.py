@@ -56,6 +56,11 @@ def make_network(link_mbit):
     run("ip", "address", "add", CLIENT_IP + "/24", "dev", "br0")
 
 
+def loopback_bytes():
+    with open("/proc/thread-self/net/dev") as file:
+        return int(re.search(r"\blo: *(\d+)", file.read())[1])
+
+
 def wait_migration(machine, wanted):
     def is_there():
         answer = machine.command("query-migrate")
@@ -381,8 +386,7 @@ class Colo(Unprotected):
 
     def link_bytes(self):
         """This includes the few idle checkpoints of the other modes."""
-        with open("/proc/thread-self/net/dev") as file:
-            return int(re.search(r"\blo: *(\d+)", file.read())[1])
+        return loopback_bytes()
 
     def resume(self):
         for machine in self.machines:
