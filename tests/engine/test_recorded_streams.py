@@ -17,8 +17,8 @@ import pytest
 from kmrtest.engine import balloon, recording, series
 from kmrtest.engine.qtest import (INCOMING, PORT_QUEUE, QTEST, TIMEOUT_S,
                                   SerialPort, submit, synchronize)
-from kmrtest.engine.replicated import (BLOCK, BUFFERS, MIB, OUT, ZEROES, Node,
-                                       Vm)
+from kmrtest.engine.replicated import (BLOCK, BUFFERS, IN, MIB, OUT, ZEROES,
+                                       Node, Vm)
 
 pytestmark = [pytest.mark.parallel, pytest.mark.ci]
 
@@ -141,8 +141,65 @@ class Balloon:
         assert self.standby.memory(3 * BLOCK, BUFFERS) == expected
 
 
+class Dictionary:
+    """New pages, a shifted copy of them with omitted words, and zeroes."""
+
+    settings = {}
+    PAGES = random.Random(0).randbytes(8 * BLOCK)
+    COPY = b"shift" + PAGES[:BLOCK] + bytes(64) + PAGES[BLOCK + 64:]
+
+    def __init__(self, qemu):
+        self.qemu = qemu
+        self.standby = None
+
+    def _start(self, *more):
+        return self.qemu.start("-m", "16", *board(self.qemu), *more)
+
+    def record(self, recorder):
+        bus = self.qemu.bus()
+        primary = self._start(*bus.arguments)
+        synchronize(self.qemu, primary, self._start(*QTEST, *INCOMING),
+                    connect=recorder.connect)
+        for address, data in ((BUFFERS, self.PAGES), (BUFFERS + MIB, self.COPY),
+                              (BUFFERS, bytes(BLOCK))):
+            bus.write(address, data)
+            primary.wait_checkpoints(2)
+
+    def start_standby(self):
+        self.standby = self._start(*QTEST, *INCOMING)
+        return self.standby
+
+    def check(self):
+        assert self.standby.kemari()["dictionary"]["copied"] > 6 * BLOCK
+        assert self.standby.memory(len(self.COPY), BUFFERS + MIB) == self.COPY
+        assert self.standby.memory(len(self.PAGES), BUFFERS) == \
+            bytes(BLOCK) + self.PAGES[BLOCK:]
+
+
+class MirroredRead(ReplicatedDisk):
+    """The resync brings some data, and the guest then reads it."""
+
+    CONTENT = random.Random(0).randbytes(8 * BLOCK).ljust(MIB, b"\0")
+
+    def record(self, recorder):
+        node = self._node("primary")
+        Path(node.path).write_bytes(self.CONTENT)
+        vm = Vm(node)
+        vm.prepare(self._node("standby"), interval_ms=1000)
+        recorder.connect(vm.primary.machine, vm.standby.machine)
+        vm.confirm()
+        vm.wait_committed()
+        vm.complete((IN, 0, MIB))
+        vm.wait_committed()
+
+    def check(self):
+        assert self.node.machine.kemari()["dictionary"]["mirrored"] == MIB
+        assert self.node.machine.memory(MIB, BUFFERS) == self.CONTENT
+
+
 SCENARIOS = {"devices": Devices, "replicated-disk": ReplicatedDisk,
-             "balloon": Balloon}
+             "balloon": Balloon, "dictionary": Dictionary,
+             "mirrored-read": MirroredRead}
 
 
 def record(scenario):

@@ -7,11 +7,13 @@
 
 #include <zlib.h>
 
+#include "mirror.h"
 #include "ram_model.h"
 #include "script.h"
 #include "stream.h"
 
 #include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/changes.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/stream.h"
@@ -22,6 +24,8 @@ enum input {
     PLAIN,
     PROGRESS, /* the report of a backlog */
     SCRIPT,   /* see script.h */
+    PACKED,   /* like PLAIN, with a dictionary and mirrored reads */
+    DIGESTS,  /* the standby's answers to those */
     INPUTS,
 };
 
@@ -39,8 +43,12 @@ static void receive(const uint8_t *data, size_t size, enum input kind)
     kemari_checkpoint_init(&c);
     kemari_channel_setup(&channel, KEMARI_ROLE_STANDBY, NULL);
     kemari_channel_set_compressed(kind == COMPRESSED);
+    if (kind == PACKED) {
+        fuzz_mirror_begin_standby();
+    }
     fuzz_in = (struct fuzz_stream){ .data = data, .size = size };
     for (;;) {
+        uint64_t copied = fuzz_counts[KEMARI_COUNT_COPIED];
         bool good = kemari_stream_recv_checkpoint(&channel, &c, &err);
 
         check(good == !err, "a checkpoint and an error, or neither");
@@ -48,12 +56,14 @@ static void receive(const uint8_t *data, size_t size, enum input kind)
             break;
         }
         kemari_checkpoint_clear(&c);
-        received[kind]++;
+        received[kind] +=
+            kind != PACKED || fuzz_counts[KEMARI_COUNT_COPIED] > copied;
     }
     fuzz_ram_check("a refused checkpoint has changed guest RAM");
     error_free(err);
     kemari_checkpoint_destroy(&c);
     kemari_stream_end();
+    g_byte_array_set_size(fuzz_sent, 0);
 }
 
 /* The chunks get valid checksums, or no mutation would reach zstd. */
@@ -95,6 +105,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         receive_compressed(data + 1, size - 1);
     } else if (kind == PROGRESS) {
         receive_progress(data + 1, size - 1);
+    } else if (kind == DIGESTS) {
+        received[DIGESTS] += fuzz_mirror_receive(&channel, data + 1, size - 1);
     } else if (kind < INPUTS) {
         receive(data + 1, size - 1, kind);
     }
@@ -143,12 +155,22 @@ static void write_stream(const char *directory, enum input kind)
 static void write_seeds(const char *directory)
 {
     static const uint8_t script[][4] = {
-        { FUZZ_WRITE_PAGES, 9, 1, 0 },     { FUZZ_CHECKPOINT + 64, 0, 0, 0 },
-        { FUZZ_WRITE_PAGES, 39, 2, 20 },   { FUZZ_LIVE_ROUND, 5, 0, 0 },
-        { FUZZ_WRITE_PAGE + 64, 2, 3, 9 }, { FUZZ_PART, 20, 0, 0 },
-        { FUZZ_WRITE_DEVICE, 0, 4, 0 },    { FUZZ_CHECKPOINT, 0, 0, 3 },
-        { FUZZ_WRITE_DISK + 32, 0, 0, 0 }, { FUZZ_WRITE_PAGES + 64, 47, 5, 0 },
-        { FUZZ_CHECKPOINT + 64, 0, 0, 0 }, { FUZZ_WRITE_PAGE, 7, 6, 0 },
+        { FUZZ_WRITE_PAGES, 9, 1, 0 },
+        { FUZZ_CHECKPOINT + 64, 0, 0, 0 },
+        { FUZZ_WRITE_PAGES, 39, 2, 20 },
+        { FUZZ_LIVE_ROUND, 5, 0, 0 },
+        { FUZZ_WRITE_PAGE + 64, 2, 3, 9 },
+        { FUZZ_PART, 20, 0, 0 },
+        { FUZZ_WRITE_DEVICE, 0, 4, 0 },
+        { FUZZ_CHECKPOINT, 0, 0, 3 },
+        { FUZZ_WRITE_DISK + 32, 0, 0, 0 },
+        { FUZZ_WRITE_PAGES + 64, 47, 5, 0 },
+        { FUZZ_CHECKPOINT + 64, 0, 0, 0 },
+        { FUZZ_WRITE_PAGE, 7, 6, 0 },
+        { FUZZ_WRITE_PAGES + FUZZ_NOISE, 9, 0, 0 },
+        { FUZZ_CHECKPOINT + 64, 0, 0, 0 },
+        { FUZZ_WRITE_PAGES + FUZZ_NOISE, 12, 1, 3 },
+        { FUZZ_CHECKPOINT + 64, 0, 0, 0 },
         { FUZZ_DAMAGE + 64, 1, 0, 30 },
     };
     Error *err = NULL;
@@ -160,6 +182,10 @@ static void write_seeds(const char *directory)
     save(directory, PROGRESS);
     g_byte_array_append(fuzz_sent, (const uint8_t *)script, sizeof(script));
     save(directory, SCRIPT);
+    fuzz_mirror_write_stream(&channel);
+    save(directory, PACKED);
+    fuzz_mirror_write_digests();
+    save(directory, DIGESTS);
 }
 
 static void report(void)
@@ -169,10 +195,13 @@ static void report(void)
     fprintf(stderr,
             "accepted: %" PRIu64 " of a peer, %" PRIu64 " compressed, %" PRIu64
             " reports, %" PRIu64 " of ours, %" PRIu64
-            " with evictions, %" PRIu64 " beyond the pool; %" PRIu64
+            " with evictions, %" PRIu64 " beyond the pool, %" PRIu64
+            " of ours with references, %" PRIu64
+            " of a peer with references, %" PRIu64 " digests; %" PRIu64
             " damaged ones refused\n",
             received[PLAIN], received[COMPRESSED], received[PROGRESS],
-            ours->intact, ours->evicting, ours->exceeding, ours->damaged);
+            ours->intact, ours->evicting, ours->exceeding, ours->referring,
+            received[PACKED], received[DIGESTS], ours->damaged);
 }
 
 int LLVMFuzzerInitialize(int *argc, char ***argv);

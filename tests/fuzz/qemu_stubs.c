@@ -29,6 +29,7 @@ RAMBlock fuzz_blocks[FUZZ_BLOCKS] = {
 };
 const uint8_t *fuzz_packets, *fuzz_packets_end;
 gint64 fuzz_now_us;
+uint64_t fuzz_counts[KEMARI_COUNT__MAX];
 
 /* This is xorshift32 (Marsaglia, 2003), so each input is reproducible. */
 static uint32_t next_random(uint32_t *state)
@@ -64,6 +65,13 @@ void kemari_holes_punch(uint8_t *host, size_t size)
 void ram_handle_zero(void *host, uint64_t size)
 {
     memset(host, 0, size);
+}
+
+bool buffer_is_zero(const void *data, size_t len)
+{
+    const uint8_t *bytes = data;
+
+    return len == 0 || (!bytes[0] && memcmp(bytes, bytes + 1, len - 1) == 0);
 }
 
 /* ---- errors ---- */
@@ -217,7 +225,6 @@ void kemari_set_cause(KemariCause cause)
     vm.cause = cause;
 }
 
-/* No target reads the statistics. */
 void kemari_stats_add_bytes(size_t bytes)
 {
     (void)bytes;
@@ -225,8 +232,7 @@ void kemari_stats_add_bytes(size_t bytes)
 
 void kemari_stats_add_count(KemariCount kind, uint64_t n)
 {
-    (void)kind;
-    (void)n;
+    fuzz_counts[kind] += n;
 }
 
 void kemari_stats_set_peer_busy_ms(uint32_t ms)
@@ -338,13 +344,6 @@ void qemu_hexdump(FILE *to, const char *prefix, const void *data, size_t len)
 {
     (void)to;
     (void)prefix;
-    (void)data;
-    (void)len;
-    abort();
-}
-
-bool buffer_is_zero(const void *data, size_t len)
-{
     (void)data;
     (void)len;
     abort();

@@ -31,6 +31,7 @@
 #undef ARRAY_SIZE
 #define ARRAY_SIZE(x) (sizeof(x) / sizeof((x)[0]))
 #define ROUND_UP(n, d) (((n) + (d)-1) / (d) * (d))
+#define DIV_ROUND_UP(n, d) (((n) + (d)-1) / (d))
 #define ROUND_DOWN(n, d) ((n) / (d) * (d))
 
 /* ---- bits ---- */
@@ -162,9 +163,12 @@ static inline void pstrcpy(char *buf, int size, const char *text)
     (__builtin_cpu_init(), __builtin_cpu_supports("avx2") ? CPUINFO_AVX2 : 0)
 #endif
 
-/* iov.c refers to these in functions that are never called. */
+/* iov.c refers to this in a function that is never called. */
 void qemu_hexdump(FILE *to, const char *prefix, const void *data, size_t len);
+
 bool buffer_is_zero(const void *data, size_t len);
+#define qemu_memalign(alignment, size) g_malloc(size)
+#define qemu_vfree g_free
 
 /* ---- the rest of the engine ---- */
 
@@ -194,6 +198,7 @@ typedef uint64_t aligned_uint64_t;
 #define qatomic_set(at, value) (*(at) = (value))
 #define qatomic_set_u64 qatomic_set
 #define qatomic_read_u64 qatomic_read
+#define qatomic_load_acquire qatomic_read
 #define qatomic_fetch_inc(at) ((*(at))++)
 #define qatomic_read__nocheck(at) __atomic_load_n(at, __ATOMIC_RELAXED)
 

@@ -4,21 +4,25 @@
  * shadow too. Until then, and after a damaged message, it must have those of
  * the previous one.
  *
- * The guest uses 48 pages, and the pool has 16 shadows (see build).
+ * The guest uses 48 pages, the pool has 16 shadows, and the dictionary has 24
+ * pages (see build).
  */
 #include "qemu/osdep.h"
 
+#include "mirror.h"
 #include "script.h"
 #include "stream.h"
 
 #include "migration/kemari/base/lazy-alloc.h"
 #include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/stats.h"
 #include "migration/kemari/ram/discards.h"
 #include "migration/kemari/ram/ram-check.h"
 #include "migration/kemari/ram/scan.h"
 #include "migration/kemari/stream/changes.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/delta.h"
+#include "migration/kemari/stream/dictionary.h"
 #include "migration/kemari/stream/records.h"
 #include "migration/kemari/stream/shadows.h"
 #include "migration/kemari/stream/stream.h"
@@ -141,6 +145,8 @@ static void begin(void)
     kemari_changes_init(&sender.changes);
     kemari_checkpoint_init(&receiver);
     kemari_channel_setup(&channel, KEMARI_ROLE_STANDBY, NULL);
+    kemari_dictionary_begin(KEMARI_ROLE_PRIMARY, NULL);
+    kemari_dictionary_begin(KEMARI_ROLE_STANDBY, NULL);
 }
 
 static void end(void)
@@ -158,16 +164,22 @@ static size_t scale(size_t size, uint8_t kind)
     return size >> (kind >> 3 & 15);
 }
 
-static void fill(uint8_t *to, size_t size, const uint8_t *step)
+/* Noise repeats at other places and alignments, which the packer finds. */
+static void fill(uint8_t *to, size_t size, size_t place, const uint8_t *step)
 {
     size_t at = lduw_be_p(step + 2) % FUZZ_PAGE;
+    size_t len = MIN(scale(size, step[0]), size - at);
 
-    memset(to + at, step[2], MIN(scale(size, step[0]), size - at));
+    if (step[0] & FUZZ_NOISE) {
+        memcpy(to + at, fuzz_noise() + place + step[2], len);
+    } else {
+        memset(to + at, step[2], len);
+    }
 }
 
 static void write_page(unsigned i, const uint8_t *step)
 {
-    fill(page_of(guest, i), FUZZ_PAGE, step);
+    fill(page_of(guest, i), FUZZ_PAGE, (i + step[1]) % PAGES * FUZZ_PAGE, step);
     dirty |= 1ULL << i;
 }
 
@@ -233,8 +245,10 @@ static void send_message(uint32_t flags, const uint8_t *step)
 static void transfer(uint32_t flags, const uint8_t *step)
 {
     Error *err = NULL;
+    uint64_t copied = fuzz_counts[KEMARI_COUNT_COPIED];
 
     send_message(flags, step);
+    fuzz_script_counts.referring += fuzz_counts[KEMARI_COUNT_COPIED] > copied;
     check(kemari_stream_recv_checkpoint(&channel, &receiver, &err), "refused");
     end_message();
     check_standby("guest RAM has changed before the commit");
@@ -287,7 +301,7 @@ static void transfer_damaged(const uint8_t *step)
     batch = fuzz_sent->data + FUZZ_HEADER;
     if (step[1] % 2 &&
         ldl_be_p(fuzz_sent->data + offsetof(KemariWireCheckpoint, n_batches))) {
-        batch[at % (8 + ldl_be_p(batch))] ^= 1 << step[1] / 32;
+        batch[at % (8 + (ldl_be_p(batch) & INT32_MAX))] ^= 1 << step[1] / 32;
     } else {
         fuzz_in.size -= 1 + at % fuzz_in.size;
     }
@@ -312,7 +326,7 @@ static bool take_step(const uint8_t *step)
         }
         break;
     case FUZZ_WRITE_DEVICE:
-        fill(sender.device, sizeof(device), step);
+        fill(sender.device, sizeof(device), 0, step);
         break;
     case FUZZ_LIVE_ROUND:
         scan(step[1]);

@@ -19,9 +19,12 @@ enum fuzz_step {
     FUZZ_DAMAGE,
 };
 
+/* With this bit in its first byte, a write copies noise. */
+#define FUZZ_NOISE 0x80
+
 /* The kinds of checkpoint that the scripts have transferred */
 struct fuzz_script_counts {
-    uint64_t intact, evicting, exceeding, damaged;
+    uint64_t intact, evicting, exceeding, referring, damaged;
 };
 extern struct fuzz_script_counts fuzz_script_counts;
 

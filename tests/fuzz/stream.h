@@ -26,6 +26,9 @@ extern const uint8_t *fuzz_packets, *fuzz_packets_end;
 /* The engine's monotonic time */
 extern gint64 fuzz_now_us;
 
+/* The engine's statistics, by their KemariCount */
+extern uint64_t fuzz_counts[];
+
 #define FUZZ_PAGE ((size_t)4096)
 
 /* Gives one of the stream's two RAM blocks its memory. */

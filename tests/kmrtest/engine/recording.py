@@ -7,6 +7,7 @@ and checkpoints. The standby's replies are not recorded.
 
 import contextlib
 import io
+import re
 import select
 import socket
 import struct
@@ -22,6 +23,8 @@ CHECKPOINT_MAGIC, COMMIT_MAGIC = b"KMRT", b"KMRC"
 # These are from wire.h of the engine.
 CHECKPOINT, COMMIT = struct.Struct(">4sIQIII"), struct.Struct(">4s4xQ")
 CHECK_BYTES = 12
+# These are from read-orders.h.
+VERDICT, DIGEST_MAGIC = re.compile(b"KMRO[\1\2].\0{30}", re.DOTALL), b"KMRD"
 WHOLE_PAGE = b"\xff" * (8 + 128)  # the masks of a diff; see word-diff.h
 
 
@@ -160,6 +163,18 @@ def append_checkpoint(stream, state):
         COMMIT.pack(COMMIT_MAGIC, number)])
 
 
+def _send_checkpoints(link, stream):
+    """As a primary does, waits for a read's digest before its verdict."""
+    done, replies = 0, b""
+    for count, verdict in enumerate(VERDICT.finditer(stream), 1):
+        link.sendall(stream[done:verdict.start()])
+        done = verdict.start()
+        while replies.count(DIGEST_MAGIC) < count and (
+                data := link.recv(1 << 16)):
+            replies += data
+    link.sendall(stream[done:])
+
+
 def replay(stream, standby, **settings):
     """Sends `stream` to a new standby, and returns its final KEMARI_STATE.
 
@@ -174,7 +189,7 @@ def replay(stream, standby, **settings):
     with _connect_to(standby) as link, contextlib.suppress(OSError):
         link.sendall(stream[:hello.end])
         link.recv(1)  # Until it replies, the standby reads ahead and discards.
-        link.sendall(stream[hello.end:])
+        _send_checkpoints(link, stream[hello.end:])
         link.shutdown(socket.SHUT_WR)
         while link.recv(1 << 16):
             pass

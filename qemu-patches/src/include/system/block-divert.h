@@ -1,7 +1,8 @@
 /*
- * Interception of the requests that modify a disk
+ * Interception of the requests to a disk
  *
- * Kemari uses this hook to journal the guest's writes to replicated disks.
+ * Kemari uses this hook to journal the guest's writes to replicated disks, and
+ * to mirror its reads.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -13,7 +14,7 @@
 #include "qemu/iov.h"
 
 typedef enum BlkOpKind {
-    BLK_OP_READ,                /* never diverted */
+    BLK_OP_READ,                /* diverted only from blk_aio_preadv() */
     BLK_OP_WRITE, /* with BDRV_REQ_ZERO_WRITE, a write of zeroes */
     BLK_OP_DISCARD,
     BLK_OP_FLUSH,
@@ -40,8 +41,8 @@ typedef int coroutine_fn BlkDivertFunc(void *opaque, BlockBackend *blk,
                                        const BlkOp *op);
 
 /*
- * Pass each later write, discard and flush of @blk to @fn.  Returns when all
- * earlier requests have completed.  Called with the BQL held.
+ * Pass each later request of @blk to @fn.  Returns when all earlier requests
+ * have completed.  Called with the BQL held.
  */
 void blk_divert(BlockBackend *blk, BlkDivertFunc *fn, void *opaque);
 

@@ -134,6 +134,11 @@ void kemari_stats_add_count(KemariCount kind, uint64_t n)
     stat64_add(&stats.counts[kind], n);
 }
 
+uint64_t kemari_stats_get_count(KemariCount kind)
+{
+    return stat64_get(&stats.counts[kind]);
+}
+
 void kemari_stats_add_changes(uint64_t n_pages, uint64_t bytes)
 {
     stat64_add(&stats.pages, n_pages);
@@ -161,6 +166,11 @@ void kemari_stats_add_capture(KemariReason reason, bool large)
 void kemari_stats_add_bytes(size_t bytes)
 {
     stat64_add(&stats.bytes, bytes);
+}
+
+uint64_t kemari_stats_get_bytes(void)
+{
+    return stat64_get(&stats.bytes);
 }
 
 void kemari_stats_set_peer_busy_ms(uint32_t ms)
@@ -229,6 +239,16 @@ static KemariShadows *summarize_counts(void)
     return shadows;
 }
 
+static KemariDictionaryInfo *summarize_dictionary(void)
+{
+    KemariDictionaryInfo *dictionary = g_new0(KemariDictionaryInfo, 1);
+
+    dictionary->copied = kemari_stats_get_count(KEMARI_COUNT_COPIED);
+    dictionary->mirrored = kemari_stats_get_count(KEMARI_COUNT_MIRRORED);
+    dictionary->dropped = kemari_stats_get_count(KEMARI_COUNT_DROPPED);
+    return dictionary;
+}
+
 void kemari_stats_query(KemariInfo *info)
 {
     int64_t committed_ms = stat64_get(&stats.committed_ms);
@@ -244,6 +264,7 @@ void kemari_stats_query(KemariInfo *info)
     }
     info->large = stats.large;
     info->shadows = summarize_counts();
+    info->dictionary = summarize_dictionary();
     info->freeze_us = summarize_samples(KEMARI_DURATION_FREEZE);
     info->hold_us = summarize_samples(KEMARI_DURATION_HOLD);
     info->ack_us = summarize_samples(KEMARI_DURATION_ACK);

@@ -21,7 +21,7 @@ typedef enum KemariDuration {
     KEMARI_DURATION__MAX,
 } KemariDuration;
 
-/* See KemariShadows in the QAPI schema. */
+/* See KemariShadows and KemariDictionaryInfo in the QAPI schema. */
 typedef enum KemariCount {
     KEMARI_COUNT_SHADOW_BYTES,
     KEMARI_COUNT_EXAMINED,
@@ -30,6 +30,9 @@ typedef enum KemariCount {
     KEMARI_COUNT_COMPARE_NS,
     KEMARI_COUNT_COMPARE_CPU_NS,
     KEMARI_COUNT_SERIAL_CPU_NS,
+    KEMARI_COUNT_COPIED,
+    KEMARI_COUNT_MIRRORED,
+    KEMARI_COUNT_DROPPED,
     KEMARI_COUNT__MAX,
 } KemariCount;
 
@@ -53,6 +56,13 @@ void kemari_stats_add_sample(KemariDuration kind, int64_t us);
  * Add @n to the counter of its @kind.
  */
 void kemari_stats_add_count(KemariCount kind, uint64_t n);
+
+/**
+ * kemari_stats_get_count:
+ *
+ * Returns that counter.
+ */
+uint64_t kemari_stats_get_count(KemariCount kind);
 
 /**
  * kemari_stats_add_changes:
@@ -89,6 +99,13 @@ void kemari_stats_add_capture(KemariReason reason, bool large);
  * Count @bytes that the primary has sent, or the standby has received.
  */
 void kemari_stats_add_bytes(size_t bytes);
+
+/**
+ * kemari_stats_get_bytes:
+ *
+ * Returns their sum.
+ */
+uint64_t kemari_stats_get_bytes(void);
 
 /**
  * kemari_stats_set_peer_busy_ms:

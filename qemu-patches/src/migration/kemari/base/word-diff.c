@@ -14,7 +14,7 @@
 #include "qemu/host-utils.h"
 #include "word-diff.h"
 
-#define WORD_BYTES 4
+#define WORD_BYTES KEMARI_WORD_BYTES
 #define LINE_WORDS 16
 #define MASK_BYTES (LINE_WORDS / 8)
 #define LINE_BYTES (LINE_WORDS * WORD_BYTES)
@@ -165,6 +165,34 @@ size_t kemari_diff_size(const uint8_t *diff, size_t room)
         size += count_words(diff + KEMARI_DIFF_MIN, masks) * WORD_BYTES;
     }
     return size <= room ? size : 0;
+}
+
+size_t kemari_diff_masks_size(const uint8_t *diff)
+{
+    return KEMARI_DIFF_MIN + ctpop64(ldq_le_p(diff)) * MASK_BYTES;
+}
+
+unsigned kemari_diff_list_words(const uint8_t *diff, uint16_t *offsets)
+{
+    const uint8_t *mask = diff + KEMARI_DIFF_MIN;
+    uint16_t *to = offsets;
+
+    for (uint64_t lines = ldq_le_p(diff); lines;
+         lines &= lines - 1, mask += MASK_BYTES) {
+        uint16_t line = ctz64(lines) * LINE_BYTES;
+        unsigned words = lduw_le_p(mask);
+
+        if (words == UINT16_MAX) {
+            for (unsigned i = 0; i < LINE_WORDS; i++) {
+                *to++ = line + i * WORD_BYTES;
+            }
+            continue;
+        }
+        for (; words; words &= words - 1) {
+            *to++ = line + ctz32(words) * WORD_BYTES;
+        }
+    }
+    return to - offsets;
 }
 
 size_t kemari_diff_apply(const uint8_t *diff, void *base)

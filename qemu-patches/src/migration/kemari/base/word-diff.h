@@ -17,6 +17,8 @@
 #define MIGRATION_KEMARI_WORD_DIFF_H
 
 #define KEMARI_PAGE_BYTES 4096
+#define KEMARI_WORD_BYTES 4
+#define KEMARI_PAGE_WORDS (KEMARI_PAGE_BYTES / KEMARI_WORD_BYTES)
 
 /* The sizes of the diffs of an equal page, and of a wholly different one */
 #define KEMARI_DIFF_MIN 8
@@ -48,6 +50,21 @@ KemariDiffEncoder kemari_diff_encode_plain;
  * Returns the size of the untrusted @diff, or 0 if that exceeds @room.
  */
 size_t kemari_diff_size(const uint8_t *diff, size_t room);
+
+/**
+ * kemari_diff_masks_size:
+ *
+ * Returns the size of all masks of a @diff, of which only the first is read.
+ */
+size_t kemari_diff_masks_size(const uint8_t *diff);
+
+/**
+ * kemari_diff_list_words:
+ *
+ * Returns the number of words in @diff, and lists their @offsets in the page.
+ * Only the masks are read.
+ */
+unsigned kemari_diff_list_words(const uint8_t *diff, uint16_t *offsets);
 
 /**
  * kemari_diff_apply:

@@ -42,6 +42,7 @@
 #include "journal-pack.h"
 #include "journal-queue.h"
 #include "journal.h"
+#include "mirror.h"
 #include "resync-map.h"
 #include "write-intent.h"
 
@@ -322,6 +323,9 @@ int coroutine_fn kemari_journal_request(void *opaque, BlockBackend *blk,
     BlkOp part = *op;
     int ret = 0;
 
+    if (op->kind == BLK_OP_READ) {
+        return kemari_mirror_read(opaque, blk, op);
+    }
     if (op->kind == BLK_OP_FLUSH) {
         return handle_flush(opaque, blk, op);
     }

@@ -1,30 +1,20 @@
 /*
  * Kemari: digests of guest pages
  *
- * A digest is the AES-128-GMAC of the page, with the page number as its nonce
- * (NIST SP 800-38D).  The key is random and used for one comparison.  So two
- * different pages of 4 KiB have the same digest with a probability of about
- * 2^-120, even if the guest has chosen them.
+ * A digest is the GMAC of the page (gmac.h), with the page number as its nonce.
+ * The key is random and used for one comparison.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
 #include "qemu/osdep.h"
-#ifdef CONFIG_GNUTLS
-#include <gnutls/gnutls.h>
-#include <gnutls/crypto.h>
-#endif
-#include "exec/target_page.h"
 #include "qemu/bitops.h"
-#include "qemu/bswap.h"
 #include "qemu/rcu.h"
 #include "qemu/thread.h"
 #include "migration/kemari/base/compat.h"
 #include "migration/kemari/base/holes.h"
 #include "migration/kemari/base/word-diff.h"
 #include "ram-digest.h"
-
-#define NONCE_BYTES 12
 
 /* A few threads fill the memory bus, which the host's guests need too. */
 #define MAX_THREADS 4
@@ -38,7 +28,6 @@ typedef struct KemariRAMShare {
     unsigned long holes;        /* in the word of the current page */
 } KemariRAMShare;
 
-#ifdef CONFIG_GNUTLS
 /* Returns the content of the batch's page @i, without reading a hole. */
 static const uint8_t *content(KemariRAMShare *share, uint32_t i)
 {
@@ -59,38 +48,21 @@ static const uint8_t *content(KemariRAMShare *share, uint32_t i)
     return share->holes & BIT_MASK(page) ? zeroes :
                                            host + page * KEMARI_PAGE_BYTES;
 }
-#endif
 
 static void *digest_share(void *opaque)
 {
-#ifdef CONFIG_GNUTLS
     KemariRAMShare *share = opaque;
     KemariRAMBatch *batch = share->batch;
-    size_t page_size = qemu_target_page_size();
-    gnutls_datum_t key = { batch->key, sizeof(batch->key) };
-    gnutls_aead_cipher_hd_t cipher;
-    int ret = gnutls_aead_cipher_init(&cipher, GNUTLS_CIPHER_AES_128_GCM, &key);
+    g_autoptr(KemariGmac) gmac = kemari_gmac_new(batch->key);
 
-    if (ret < 0) {
-        return NULL;
-    }
+    share->ok = gmac;
     rcu_register_thread();
-    for (uint32_t i = share->begin; i < share->end && ret >= 0; i++) {
-        uint64_t page = batch->pages[i];
-        uint8_t nonce[NONCE_BYTES] = {};
-        size_t size = KEMARI_RAM_DIGEST_BYTES;
-
-        /* GMAC is GCM with only associated data. */
-        stq_be_p(nonce, page);
-        ret = gnutls_aead_cipher_encrypt(cipher, nonce, sizeof(nonce),
-                                         content(share, i), page_size,
-                                         KEMARI_RAM_DIGEST_BYTES, "", 0,
-                                         batch->digests[i], &size);
+    for (uint32_t i = share->begin; i < share->end && share->ok; i++) {
+        share->ok = kemari_gmac_compute(gmac, batch->pages[i],
+                                        content(share, i), KEMARI_PAGE_BYTES,
+                                        batch->digests[i]);
     }
     rcu_unregister_thread();
-    gnutls_aead_cipher_deinit(cipher);
-    share->ok = ret >= 0;
-#endif
     return NULL;
 }
 

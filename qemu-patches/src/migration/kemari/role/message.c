@@ -102,7 +102,7 @@ bool kemari_message_send(QIOChannel *ioc, KemariMessage *m,
     kemari_channel_cork();
     ok = kemari_stream_send_checkpoint(ioc, &m->c, pause, errp) &&
          (!(flags & KEMARI_CKPT_RECORDS) ||
-          (pause(errp) &&
+          ((!pause || pause(false, errp)) &&
            kemari_records_send(ioc, &m->records, true, errp))) &&
          (!(flags & KEMARI_CKPT_MISMATCHES) ||
           kemari_mismatch_send(ioc, errp)) &&

@@ -27,7 +27,9 @@ typedef struct KemariMessage {
     KemariRecords records;
     KemariCut cut;
     KemariProgress progress;    /* of the standby's disks */
+    uint64_t read_mark;         /* see kemari_mirror_captured() */
 
+    uint64_t wire_bytes;
     int64_t packed_us, sent_us, acked_us;
     int64_t own_us;             /* time that no earlier message accounts for */
 } KemariMessage;
@@ -65,7 +67,8 @@ bool kemari_message_is_exclusive(const KemariMessage *m);
 /**
  * kemari_message_send:
  *
- * Send @m.  The caller has the channel, as for the next function.
+ * Send @m.  The caller has the channel, as for the next function.  @pause may
+ * be NULL.
  */
 bool kemari_message_send(QIOChannel *ioc, KemariMessage *m,
                          KemariPauseFunc *pause, Error **errp);
@@ -73,8 +76,8 @@ bool kemari_message_send(QIOChannel *ioc, KemariMessage *m,
 /**
  * kemari_message_recv_reply:
  *
- * Receive a heartbeat, or the acknowledgement of @m with its attachments, which
- * sets *@acked.  If @m is NULL, no acknowledgement is due.
+ * Receive a heartbeat, a digest, or the acknowledgement of @m with its
+ * attachments, which sets *@acked.  If @m is NULL, no acknowledgement is due.
  */
 bool kemari_message_recv_reply(QIOChannel *ioc, KemariMessage *m, bool *acked,
                                Error **errp);

@@ -24,6 +24,8 @@
 #include "migration/kemari/base/trigger.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/heartbeat.h"
+#include "migration/kemari/stream/read-orders.h"
+#include "migration/kemari/disk/mirror.h"
 #include "pipeline.h"
 
 /* The stream thread sends so much before the next capture can be due. */
@@ -134,6 +136,10 @@ static void count_wait(KemariMessage *m)
     kemari_stats_add_delay(KEMARI_BOTTLENECK_DISK, disk_us);
     kemari_stats_add_delay(KEMARI_BOTTLENECK_LINK, us - disk_us);
     m->own_us = m->acked_us - MAX(m->packed_us, pipeline.acked_us);
+    /* If the dictionary had most of it, the time was not that of the link. */
+    if (m->wire_bytes >= (m->c.changes.bytes + m->records.data_len) / 4) {
+        kemari_mirror_measure(m->wire_bytes, m->own_us - disk_us);
+    }
     pipeline.acked_us = m->acked_us;
     stat64_set(&pipeline.trip_us, m->acked_us - m->packed_us);
 }
@@ -157,29 +163,36 @@ static bool receive(Error **errp)
     return true;
 }
 
-/* The output of one checkpoint must not wait until the next is sent. */
-static bool receive_between_batches(Error **errp)
+/*
+ * Neither the output of one checkpoint nor a mirrored read must wait until the
+ * link thread has sent the next checkpoint.
+ */
+static bool serve_between_batches(bool batch_follows, Error **errp)
 {
-    while (pipeline.n_acked != pipeline.n_sent &&
+    while ((pipeline.n_acked != pipeline.n_sent ||
+            kemari_orders_digests_due()) &&
            kemari_channel_await_input(pipeline.ioc, NULL, 0)) {
         if (!receive(errp)) {
             return false;
         }
         qemu_bh_schedule(pipeline.commit_bh);
     }
-    return true;
+    return !batch_follows || kemari_mirror_send_orders(pipeline.ioc, errp);
 }
 
 /* Sends the oldest unsent message.  Called with the channel locked. */
-static bool send_next(Error **errp)
+static bool send_next(KemariPauseFunc *pause, Error **errp)
 {
     KemariMessage *m = message(pipeline.n_sent);
     int64_t began_us = g_get_monotonic_time(), us, blocked_us, silent_us;
+    uint64_t bytes_before = kemari_stats_get_bytes();
 
     kemari_channel_take_blocked_us();
-    if (!kemari_message_send(pipeline.ioc, m, receive_between_batches, errp)) {
+    if (!kemari_message_send(pipeline.ioc, m, pause, errp)) {
         return false;
     }
+    m->wire_bytes = kemari_stats_get_bytes() - bytes_before;
+    kemari_mirror_sent(m->read_mark);
     m->sent_us = g_get_monotonic_time();
     us = m->sent_us - began_us;
     blocked_us = MIN(kemari_channel_take_blocked_us(), us);
@@ -192,6 +205,18 @@ static bool send_next(Error **errp)
     return true;
 }
 
+/* The stream thread may have sent the message meanwhile. */
+static bool send_pending(Error **errp)
+{
+    return kemari_mirror_send_orders(pipeline.ioc, errp) &&
+           (!has_unsent() || send_next(serve_between_batches, errp));
+}
+
+static bool has_pending(void)
+{
+    return has_unsent() || kemari_mirror_has_orders();
+}
+
 /* Takes one step of the link thread. */
 static bool serve(Error **errp)
 {
@@ -199,21 +224,25 @@ static bool serve(Error **errp)
     int64_t now_us = g_get_monotonic_time();
     int64_t end_us = (stat64_get(&pipeline.silent_us) ?: now_us) + timeout_us;
     unsigned acked = qatomic_read(&pipeline.n_acked);
+    unsigned digests = kemari_orders_digests_due();
     bool input = kemari_channel_await_input(pipeline.ioc, &pipeline.work,
-                                            has_unsent() ? 0 : end_us);
+                                            has_pending() ? 0 : end_us);
     bool ok;
 
     if (!input && now_us >= end_us) {
         return kemari_channel_time_out(errp);
     }
-    if (!input && !has_unsent()) {
+    if (!input && !has_pending()) {
         return true;
     }
     kemari_heartbeat_lock_channel();
-    /* The stream thread may have sent the message, or failed to. */
-    ok = !has_ended() &&
-         (input ? receive(errp) : !has_unsent() || send_next(errp));
-    kemari_heartbeat_unlock_channel();
+    /* The stream thread may have failed in the middle of a message. */
+    ok = !has_ended() && (input ? receive(errp) : send_pending(errp));
+    if (input && kemari_orders_digests_due() < digests) {
+        kemari_heartbeat_unlock_idle_channel();
+    } else {
+        kemari_heartbeat_unlock_channel();
+    }
     if (acked == qatomic_read(&pipeline.n_acked)) {
         return ok;
     }
@@ -255,6 +284,7 @@ void kemari_pipeline_start(void)
 {
     if (!pipeline.threaded) {
         pipeline.threaded = true;
+        kemari_mirror_begin(&pipeline.work);
         qemu_thread_create(&pipeline.thread, "mig/src/link", link_thread, NULL,
                            QEMU_THREAD_JOINABLE);
     }
@@ -267,6 +297,7 @@ void kemari_pipeline_stop(Error **errp)
         event_notifier_set(&pipeline.work);
         qemu_thread_join(&pipeline.thread);
     }
+    kemari_mirror_end();
     kemari_channel_expect_input(0);
     error_propagate(errp, g_steal_pointer(&pipeline.err));
 }
@@ -312,7 +343,7 @@ bool kemari_pipeline_submit(KemariMessage *m)
     }
     kemari_heartbeat_lock_channel();
     qatomic_store_release(&pipeline.n_submitted, n + 1);
-    if (!has_ended() && !send_next(&err)) {
+    if (!has_ended() && !send_next(NULL, &err)) {
         end(err);
     }
     kemari_heartbeat_unlock_channel();

@@ -31,6 +31,7 @@
 #include "migration/kemari/base/trigger.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/checkpoint.h"
+#include "migration/kemari/stream/dictionary.h"
 #include "migration/kemari/stream/handshake.h"
 #include "migration/kemari/stream/heartbeat.h"
 #include "migration/kemari/stream/shadows.h"
@@ -41,6 +42,7 @@
 #include "migration/kemari/disk/disk-discard.h"
 #include "migration/kemari/disk/disk-verify.h"
 #include "migration/kemari/disk/disks.h"
+#include "migration/kemari/disk/mirror.h"
 #include "migration/kemari/disk/replica.h"
 #include "migration/kemari/disk/resync.h"
 #include "migration/kemari/disk/shared-images.h"
@@ -187,6 +189,7 @@ static bool take_checkpoint(QIOChannel *ioc, uint64_t *seq, KemariReason reason,
         m->c.split = split;
         m->reason = reason;
         ok = kemari_state->ioc && kemari_capture_checkpoint(m, errp);
+        m->read_mark = kemari_mirror_captured();
         steady = kemari_state->state == KEMARI_STATE_PROTECTED;
         bql_unlock();
         kemari_heartbeat_set_due(KEMARI_DUE_CAPTURE, INT64_MAX);
@@ -396,7 +399,9 @@ void kemari_primary_run(MigrationState *s)
     kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
     bql_unlock();
     opened = handshake(s, ioc, &err) && kemari_pipeline_open(ioc, &err);
-    if (opened && kemari_shadows_init(&err)) {
+    if (opened && kemari_shadows_init(&err) &&
+        (kemari_handshake_version() < KEMARI_DICTIONARY_VERSION ||
+         kemari_dictionary_begin(KEMARI_ROLE_PRIMARY, &err))) {
         bql_lock();
         kemari_discards_begin();
         bql_unlock();

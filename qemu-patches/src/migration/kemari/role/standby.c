@@ -35,6 +35,7 @@
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/checkpoint.h"
+#include "migration/kemari/stream/dictionary.h"
 #include "migration/kemari/stream/handshake.h"
 #include "migration/kemari/stream/heartbeat.h"
 #include "migration/kemari/stream/parts.h"
@@ -43,8 +44,10 @@
 #include "migration/kemari/disk/backlog.h"
 #include "migration/kemari/disk/disk-discard.h"
 #include "migration/kemari/disk/disk-scan.h"
+#include "migration/kemari/disk/disk-stall.h"
 #include "migration/kemari/disk/disks.h"
 #include "migration/kemari/disk/flash.h"
+#include "migration/kemari/disk/mirror-standby.h"
 #include "migration/kemari/disk/mismatch.h"
 #include "migration/kemari/disk/replay.h"
 #include "migration/kemari/disk/replica.h"
@@ -205,7 +208,7 @@ static void trial_load_bh(void *opaque)
     qemu_sem_post(&kemari_standby.trial_done);
 }
 
-static bool needs_trial_load(const KemariCheckpoint *c)
+static bool needs_trial_load(QIOChannel *ioc, const KemariCheckpoint *c)
 {
     /* During a resync, only the first checkpoint is sure to have all pages. */
     if (c->seq == 1 || c->flags & KEMARI_CKPT_UNSYNCED) {
@@ -218,8 +221,12 @@ static bool needs_trial_load(const KemariCheckpoint *c)
     if (c->flags & KEMARI_CKPT_FINAL && tpm_store_exists()) {
         return true;
     }
-    return qemu_clock_get_ms(QEMU_CLOCK_REALTIME) -
-           kemari_standby.last_trial_ms >= kemari_settings->trial_ms;
+    if (qemu_clock_get_ms(QEMU_CLOCK_REALTIME) - kemari_standby.last_trial_ms <
+        kemari_settings->trial_ms) {
+        return false;
+    }
+    /* A trial drains the disks, and would hold output while a read hangs. */
+    return !kemari_mirror_standby_settle(ioc, kemari_heartbeat_period_ms());
 }
 
 /*
@@ -276,6 +283,20 @@ static bool wait_for_disks(QIOChannel *ioc, uint32_t limit, Error **errp)
     return !kemari_standby.replay ||
            kemari_replay_wait(kemari_standby.replay, ioc, limit, timeout_ms,
                               patient, errp);
+}
+
+/* The guest must not be handed over to a disk on which a read hangs. */
+static bool wait_for_reads(QIOChannel *ioc, Error **errp)
+{
+    ERRP_GUARD();
+    uint32_t ms = kemari_settings->timeout_ms;
+    uint32_t stall = kemari_mirror_standby_settle(ioc, ms);
+
+    if (stall) {
+        kemari_disk_stall_fail(stall, ms, errp);
+        kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
+    }
+    return !stall;
 }
 
 /* Sends the acknowledgement of @c, with the replies about the disks. */
@@ -351,7 +372,7 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     /* Note changed UEFI variables, but only once the disks are in sync. */
     bool flash = kemari_standby.replay && !unsynced &&
                  kemari_flash_note_pages(c);
-    bool trial = needs_trial_load(c);
+    bool trial = needs_trial_load(ioc, c);
     bool defer = trial || records || flash || large ||
                  c->flags & KEMARI_CKPT_FINAL;
 
@@ -454,7 +475,8 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
          !kemari_spare_log_recv(ioc, errp)) ||
         !(c->flags & KEMARI_CKPT_BACKLOG ?
               kemari_stream_recv_limit(ioc, &limit, errp) :
-              wait_for_disks(ioc, 0, errp))) {
+              wait_for_disks(ioc, 0, errp)) ||
+        (c->flags & KEMARI_CKPT_FINAL && !wait_for_reads(ioc, errp))) {
         return false;
     }
     if (kemari_standby.joined && c->flags & KEMARI_CKPT_UNSYNCED) {
@@ -487,7 +509,10 @@ static bool prepare_stream(Error **errp)
             return false;
         }
     }
-    return true;
+    return kemari_handshake_version() < KEMARI_DICTIONARY_VERSION ||
+           (kemari_dictionary_begin(KEMARI_ROLE_STANDBY, errp) &&
+            (!kemari_settings->replicated_disks ||
+             kemari_mirror_standby_begin(errp)));
 }
 
 static void receive_loop(QIOChannel *ioc, Error **errp)

@@ -16,6 +16,8 @@
 
 QEMU_BUILD_BUG_ON(sizeof(KemariBatch) > KEMARI_BATCH_SIZE);
 
+#define PACKED_BIT (1u << 31)
+
 /* So many batches stay allocated, to avoid page faults. */
 #define RESIDENT (16 * MiB / KEMARI_BATCH_SIZE)
 
@@ -67,6 +69,8 @@ KemariBatch *kemari_batch_new(Error **errp)
         return NULL;
     }
     batch->len = 0;
+    batch->n_large = 0;
+    batch->is_packed = false;
     return batch;
 }
 
@@ -103,32 +107,32 @@ void kemari_batch_trim(bool all)
     }
 }
 
+/* The initial value makes it cover the bit that says how to read the data. */
 static uint32_t checksum(const KemariBatch *batch)
 {
-    return kemari_channel_has_tls() ? 0 : crc32(0, batch->data, batch->len);
+    return kemari_channel_has_tls() ?
+               0 : crc32(batch->is_packed, batch->data, batch->len);
 }
 
 bool kemari_batch_send(QIOChannel *ioc, KemariBatch *batch, Error **errp)
 {
-    batch->head[0] = cpu_to_be32(batch->len);
+    batch->head[0] = cpu_to_be32(batch->len |
+                                 (batch->is_packed ? PACKED_BIT : 0));
     batch->head[1] = cpu_to_be32(checksum(batch));
     return kemari_channel_send(ioc, batch->head,
                                sizeof(batch->head) + batch->len, errp);
 }
 
-bool kemari_batch_recv(QIOChannel *ioc, KemariBatch *batch, Error **errp)
+bool kemari_batch_recv_data(QIOChannel *ioc, KemariBatch *batch, Error **errp)
 {
-    uint32_t len;
+    uint32_t len = be32_to_cpu(batch->head[0]) & ~PACKED_BIT;
 
-    if (!kemari_channel_recv(ioc, batch->head, sizeof(batch->head), errp)) {
-        return false;
-    }
-    len = be32_to_cpu(batch->head[0]);
     if (!len || len > KEMARI_BATCH_DATA) {
         error_setg(errp, "a checkpoint has a batch of invalid length");
         return false;
     }
     batch->len = len;
+    batch->is_packed = be32_to_cpu(batch->head[0]) & PACKED_BIT;
     if (!kemari_channel_recv(ioc, batch->data, len, errp)) {
         return false;
     }

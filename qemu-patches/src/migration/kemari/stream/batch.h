@@ -2,7 +2,8 @@
  * Kemari: batches, which make up the staging buffer
  *
  * A batch holds whole diffs (word-diff.h).  On the wire, it is a length, a
- * CRC-32 and the data.  With TLS, which detects any damage, the CRC is 0.
+ * CRC-32 and the data.  With TLS, which detects any damage, the CRC is 0.  The
+ * length's highest bit says that the data is packed (pack.h).
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -21,6 +22,8 @@
 typedef struct KemariBatch {
     QSIMPLEQ_ENTRY(KemariBatch) next;
     size_t len;
+    uint16_t n_large;           /* sender: diffs that are worth packing */
+    bool is_packed;
     uint32_t head[2];           /* The wire's header precedes the data. */
     uint8_t data[KEMARI_BATCH_DATA];
 } KemariBatch;
@@ -67,10 +70,11 @@ void kemari_batch_trim(bool all);
 bool kemari_batch_send(QIOChannel *ioc, KemariBatch *batch, Error **errp);
 
 /**
- * kemari_batch_recv:
+ * kemari_batch_recv_data:
  *
- * Receive @batch.  Fails if it is empty, too long or damaged.
+ * Receive what follows @batch->head.  Fails if it is empty, too long or
+ * damaged.
  */
-bool kemari_batch_recv(QIOChannel *ioc, KemariBatch *batch, Error **errp);
+bool kemari_batch_recv_data(QIOChannel *ioc, KemariBatch *batch, Error **errp);
 
 #endif

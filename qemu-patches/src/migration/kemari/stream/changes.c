@@ -8,11 +8,16 @@
 #include "migration/ram.h"
 #include "qapi/error.h"
 #include "qemu/bswap.h"
+#include "qemu/cutils.h"
 #include "migration/kemari/base/holes.h"
 #include "changes.h"
+#include "pack.h"
 
 #define ID_BYTES sizeof(uint64_t)
 #define DISCARD_BYTES (ID_BYTES + sizeof(uint64_t))
+
+/* After a smaller diff, a test for zeroes would save too little. */
+#define ZEROED_MIN_DIFF 128
 
 static void append_batch(KemariChanges *changes, KemariBatch *batch)
 {
@@ -63,7 +68,15 @@ size_t kemari_changes_add(KemariChanges *changes, uint64_t id,
     if (size == KEMARI_DIFF_MIN && !(id & KEMARI_PAGE_CLEARED)) {
         return 0;
     }
+    /* The base has what the standby gets; the page may have changed again. */
+    if (size >= ZEROED_MIN_DIFF &&
+        buffer_is_zero(pair.base, KEMARI_PAGE_BYTES)) {
+        id |= KEMARI_PAGE_CLEARED;
+        size = KEMARI_DIFF_MIN;
+        memset(change + ID_BYTES, 0, size);
+    }
     stq_be_p(change, id);
+    batch->n_large += size >= KEMARI_LARGE_DIFF;
     count_change(changes, batch, ID_BYTES + size);
     return ID_BYTES + size;
 }
@@ -102,6 +115,21 @@ void kemari_changes_discard(KemariChanges *changes, KemariRange range,
     stq_be_p(change, range.id | KEMARI_PAGE_DISCARDED);
     stq_be_p(change + ID_BYTES, range.n_pages);
     count_change(changes, batch, DISCARD_BYTES);
+}
+
+static size_t gap_before_diff(const uint8_t *data, size_t room)
+{
+    size_t at = 0;
+
+    while (at < room && is_discard(data + at)) {
+        at += DISCARD_BYTES;
+    }
+    return MIN(at + ID_BYTES, room);
+}
+
+bool kemari_changes_send(QIOChannel *ioc, KemariBatch *batch, Error **errp)
+{
+    return kemari_pack_send(ioc, batch, gap_before_diff, errp);
 }
 
 bool kemari_changes_check_page(const GArray *ram, uint64_t id, Error **errp)
@@ -167,7 +195,7 @@ bool kemari_changes_recv(QIOChannel *ioc, KemariCheckpoint *c,
         return false;
     }
     append_batch(&c->changes, batch);
-    if (!kemari_batch_recv(ioc, batch, errp)) {
+    if (!kemari_pack_recv(ioc, batch, errp)) {
         return false;
     }
     for (size_t at = 0, size; at < batch->len; at += size) {

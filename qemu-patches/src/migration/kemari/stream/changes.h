@@ -44,6 +44,13 @@ void kemari_changes_discard(KemariChanges *changes, KemariRange range,
                             bool merge);
 
 /**
+ * kemari_changes_send:
+ *
+ * Send a @batch of changes.
+ */
+bool kemari_changes_send(QIOChannel *ioc, KemariBatch *batch, Error **errp);
+
+/**
  * kemari_changes_recv:
  *
  * Receive a batch, validate it, and append it to @c and to the lists of its

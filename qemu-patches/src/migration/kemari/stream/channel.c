@@ -241,6 +241,10 @@ static void read_some_ahead(QIOChannel *ioc)
     ssize_t n = 1;
 
     ahead.bytes = ahead.bytes ?: g_byte_array_new();
+    if (ahead.at) {
+        g_byte_array_remove_range(ahead.bytes, 0, ahead.at);
+        ahead.at = 0;
+    }
     for (size_t done = 0; n > 0 && done < READ_AHEAD_STEP; done += n) {
         size_t len = ahead.bytes->len;
 
@@ -252,6 +256,20 @@ static void read_some_ahead(QIOChannel *ioc)
     if (!n) {
         error_setg(&ahead.err, "the peer closed the stream");
     }
+}
+
+static bool has_bytes_ahead(void)
+{
+    return ahead.bytes && ahead.at < ahead.bytes->len;
+}
+
+bool kemari_channel_peek(QIOChannel *ioc)
+{
+    if (unpacked.at < unpacked.len || has_bytes_ahead() || ahead.err) {
+        return true;
+    }
+    read_some_ahead(ioc);
+    return has_bytes_ahead() || ahead.err;
 }
 
 bool kemari_channel_can_read_ahead(void)
@@ -266,10 +284,6 @@ bool kemari_channel_read_ahead(QIOChannel *ioc, EventNotifier *done,
 {
     unsigned ready;
 
-    if (ahead.bytes && ahead.at) {
-        g_byte_array_remove_range(ahead.bytes, 0, ahead.at);
-        ahead.at = 0;
-    }
     do {
         ready = poll_both(ioc, kemari_channel_can_read_ahead(), done, end_us);
         if (ready == 1) {
@@ -283,7 +297,7 @@ bool kemari_channel_read_ahead(QIOChannel *ioc, EventNotifier *done,
 static ssize_t read_some(QIOChannel *ioc, const struct iovec *iov, size_t niov,
                          Error **errp)
 {
-    if (ahead.bytes && ahead.at < ahead.bytes->len) {
+    if (has_bytes_ahead()) {
         size_t n = iov_from_buf(iov, niov, 0, ahead.bytes->data + ahead.at,
                                 ahead.bytes->len - ahead.at);
 

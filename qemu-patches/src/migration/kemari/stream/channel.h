@@ -123,6 +123,15 @@ bool kemari_channel_await_input(QIOChannel *ioc, EventNotifier *other,
                                 int64_t end_us);
 
 /**
+ * kemari_channel_peek:
+ *
+ * Returns true if the next receive gets a byte or an error without waiting.
+ * Unlike the previous function, this also sees the rest of a TLS record or of a
+ * compressed chunk.
+ */
+bool kemari_channel_peek(QIOChannel *ioc);
+
+/**
  * kemari_channel_read_ahead:
  *
  * Wait for @done and clear it, or return false at @end_us.  Meanwhile, read up

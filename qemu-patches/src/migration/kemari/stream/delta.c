@@ -8,8 +8,8 @@
 #include "qapi/error.h"
 #include "migration/kemari/base/lazy-alloc.h"
 #include "migration/kemari/base/word-diff.h"
-#include "batch.h"
 #include "delta.h"
+#include "pack.h"
 
 /* The base of the device state, followed by that of the writes */
 #define BASES_BYTES (KEMARI_DELTA_DEVICES_MAX + KEMARI_PAGE_BYTES)
@@ -48,17 +48,23 @@ bool kemari_delta_send(QIOChannel *ioc, KemariDeltaKind kind,
     for (size_t at = 0; at < len; at += KEMARI_PAGE_BYTES) {
         KemariPagePair pair = { data + at, base_at(kind, at) };
         bool last = len - at <= KEMARI_PAGE_BYTES;
+        size_t size;
 
         if (last) {
             memset(padded, 0, sizeof(padded));
             pair.page = memcpy(padded, data + at, len - at);
         }
-        batch->len += kemari_diff_encode(pair, pair, batch->data + batch->len);
+        size = kemari_diff_encode(pair, pair, batch->data + batch->len);
+        batch->len += size;
+        /* The data of a write may be in the dictionary, but no device state. */
+        batch->n_large += kind == KEMARI_DELTA_WRITES &&
+                          size >= KEMARI_LARGE_DIFF;
         if (last || batch->len + KEMARI_DIFF_MAX > KEMARI_BATCH_DATA) {
-            if (!kemari_batch_send(ioc, batch, errp)) {
+            if (!kemari_pack_send(ioc, batch, NULL, errp)) {
                 return false;
             }
             batch->len = 0;
+            batch->n_large = 0;
         }
     }
     return true;
@@ -82,7 +88,7 @@ bool kemari_delta_recv(QIOChannel *ioc, KemariDeltaKind kind, uint8_t *data,
     for (size_t at = 0; at < len; at += KEMARI_PAGE_BYTES) {
         if (done == batch->len) {
             done = 0;
-            if (!kemari_batch_recv(ioc, batch, errp)) {
+            if (!kemari_pack_recv(ioc, batch, errp)) {
                 return false;
             }
         }

@@ -147,5 +147,10 @@ void kemari_heartbeat_lock_channel(void)
 void kemari_heartbeat_unlock_channel(void)
 {
     heartbeat.last_used_us = g_get_monotonic_time();
+    kemari_heartbeat_unlock_idle_channel();
+}
+
+void kemari_heartbeat_unlock_idle_channel(void)
+{
     qemu_mutex_unlock(&heartbeat.lock);
 }

@@ -74,4 +74,11 @@ void kemari_heartbeat_lock_channel(void);
  */
 void kemari_heartbeat_unlock_channel(void);
 
+/**
+ * kemari_heartbeat_unlock_idle_channel:
+ *
+ * The same, but the next heartbeat stays due, because the standby still waits.
+ */
+void kemari_heartbeat_unlock_idle_channel(void);
+
 #endif

@@ -24,6 +24,9 @@
 #include "channel.h"
 #include "checkpoint.h"
 #include "delta.h"
+#include "dictionary.h"
+#include "pack.h"
+#include "read-orders.h"
 #include "records.h"
 #include "stream.h"
 #include "wire.h"
@@ -99,8 +102,8 @@ static bool send_changes(QIOChannel *ioc, KemariCheckpoint *c,
         g_autoptr(KemariBatch) batch = QSIMPLEQ_FIRST(&c->changes.batches);
 
         QSIMPLEQ_REMOVE_HEAD(&c->changes.batches, next);
-        if ((n > 1 && pause && !pause(errp)) ||
-            !kemari_batch_send(ioc, batch, errp)) {
+        if ((n > 1 && pause && !pause(true, errp)) ||
+            !kemari_changes_send(ioc, batch, errp)) {
             return false;
         }
         qatomic_set(&c->n_sent, n);
@@ -313,7 +316,7 @@ bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     uint32_t n;
 
     for (;;) {
-        if (!kemari_channel_recv(ioc, &head, sizeof(head), errp)) {
+        if (!kemari_orders_recv_head(ioc, &head, sizeof(head), errp)) {
             return false;
         }
         if (be32_to_cpu(head.magic) != MAGIC_HEARTBEAT) {
@@ -385,6 +388,9 @@ bool kemari_stream_recv_reply(QIOChannel *ioc, uint64_t seq, bool *acked,
     if (be32_to_cpu(ack.magic) == MAGIC_HEARTBEAT) {
         *stall = be32_to_cpu(ack.zero);
         return handle_heartbeat(be64_to_cpu(ack.seq), errp);
+    }
+    if (be32_to_cpu(ack.magic) == MAGIC_DIGEST) {
+        return kemari_orders_recv_digest(ioc, &ack, errp);
     }
     kemari_stats_set_peer_busy_ms(0);
     if (be32_to_cpu(ack.magic) == MAGIC_REFUSED) {
@@ -481,6 +487,9 @@ void kemari_stream_end(void)
 {
     kemari_channel_drop_input();
     kemari_delta_reset();
+    kemari_orders_end();
+    kemari_pack_reset();
+    kemari_dictionary_end();
     kemari_batch_trim(true);
 }
 

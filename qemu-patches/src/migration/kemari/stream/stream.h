@@ -44,8 +44,11 @@ void kemari_stream_send_refusal(QIOChannel *ioc, const char *why);
 void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
                                 size_t size, Error **errp);
 
-/* Called between two batches.  It may receive, but must not send. */
-typedef bool KemariPauseFunc(Error **errp);
+/*
+ * Called within a long message.  It may receive.  If a batch follows, it may
+ * also send orders (read-orders.h).
+ */
+typedef bool KemariPauseFunc(bool batch_follows, Error **errp);
 
 /**
  * kemari_stream_send_checkpoint:
@@ -92,7 +95,7 @@ bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
 /**
  * kemari_stream_recv_reply:
  *
- * Receive either a heartbeat, or the acknowledgement of @seq, which sets
+ * Receive a heartbeat, a digest, or the acknowledgement of @seq, which sets
  * *@acked.  *@stall is what the heartbeat names, or 0.  A refusal is returned
  * as an error.
  */

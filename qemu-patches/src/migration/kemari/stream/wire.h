@@ -13,8 +13,8 @@
  *
  * REFUSED may replace READY or ACK, and ends the stream.  HEARTBEAT may
  * precede CKPT or ACK.  Replicated disks extend the handshake, and add the
- * attachments that the flags in checkpoint.h announce.  All numbers are
- * big-endian.
+ * attachments that the flags in checkpoint.h announce, and the messages of
+ * read-orders.h.  All numbers are big-endian.
  *
  * A part (parts.h) has the form and the number of the checkpoint that it
  * precedes.  It commits nothing, and so gets ACK 0.
@@ -33,7 +33,7 @@
  * checkpoint (migration_in_checkpoint()).  Also raise KEMARI_OLDEST_VERSION,
  * unless the code still supports the old format for an older peer.
  */
-#define KEMARI_VERSION 29
+#define KEMARI_VERSION 30
 #define KEMARI_OLDEST_VERSION 28
 
 /* The first whose standby takes discards, and checks a page that is a hole */
@@ -41,6 +41,9 @@
 
 /* The first whose primary decides about a standby with a stalled disk */
 #define KEMARI_STALL_VERSION 29
+
+/* The first with packed batches and mirrored reads */
+#define KEMARI_DICTIONARY_VERSION 30
 
 /* This ends the refusal of an older peer. */
 #define KEMARI_UPGRADE_STEP "upgrade it to Kemari 0.3 first"
@@ -78,6 +81,8 @@ enum {
     MAGIC_COMMIT = 0x4b4d5243,  /* KMRC */
     MAGIC_ACK = 0x4b4d5241,     /* KMRA */
     MAGIC_HEARTBEAT = 0x4b4d5242, /* KMRB, in place of KMRT or KMRA */
+    MAGIC_ORDER = 0x4b4d524f,   /* KMRO */
+    MAGIC_DIGEST = 0x4b4d5244,  /* KMRD */
 };
 
 /* In every version, each side's first message starts with this header. */
