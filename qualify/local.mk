@@ -12,6 +12,7 @@ qualify_workload_client_SOURCES = qualify/workload/client.c \
 qualify_workload_init_SOURCES = qualify/workload/workload.c \
 	qualify/workload/workload.h qualify/workload/workload_protocol.h \
 	qualify/workload/workload_boot.c qualify/workload/workload_cd.c \
+	qualify/workload/workload_bulk.c \
 	qualify/workload/workload_clock.c qualify/workload/workload_device.c \
 	qualify/workload/workload_disk.c qualify/workload/workload_load.c \
 	qualify/workload/workload_meter.c qualify/workload/workload_port.c \

@@ -406,6 +406,7 @@ static void parse_parameter(struct workload_config *config, const char *arg)
                sscanf(arg, "workload.load=port:%u", &config->port_load) == 1 ||
                sscanf(arg, "workload.predirty=%u", &config->predirty_mib) ==
                    1 ||
+               sscanf(arg, "workload.bulk=%u", &config->bulk) == 1 ||
                sscanf(arg, "workload.clocks=%u", &config->clocks) == 1 ||
                sscanf(arg, "workload.extra_drivers=%u",
                       &config->extra_drivers) == 1 ||
@@ -543,6 +544,7 @@ int main(int argc, char **argv)
                   ? ret
                   : workload_meter_start(config.meter_mib, config.port);
         ret = ret || !config.port_load ? ret : workload_port_start();
+        ret = ret || !config.bulk ? ret : workload_bulk_start();
         ret = ret || !config.clocks ? ret : workload_clock_start();
         ret = ret || !config.rng ? ret : workload_rng_start();
         ret = ret || !config.cd ? ret : workload_cd_start();

@@ -11,6 +11,7 @@
 #include "workload_protocol.h"
 #include <netinet/in.h>
 #include <pthread.h>
+#include <sys/types.h>
 
 #define WORKLOAD_MAX_WRITERS 16
 #define WORKLOAD_NAME_MAX 128
@@ -33,6 +34,7 @@ struct workload_config {
     unsigned writers;
     unsigned scatter;     /* scattered writes per second, or 0 */
     unsigned random_data; /* Writers use random data instead of zeros. */
+    unsigned bulk;
     unsigned clocks;
     unsigned port_load;
     unsigned extra_drivers;
@@ -123,6 +125,15 @@ int workload_disk_start_writers(unsigned count, bool random_data,
  * of the last possible writer. With `may_ignore`, a discard need not zero.
  */
 int workload_disk_start_trim(bool may_ignore);
+
+/*
+ * Returns a range of `bytes` on the first disk, from that of the ninth writer
+ * on. Fails with -ENOSPC if it would reach that of the last one.
+ */
+int workload_disk_lend(off_t bytes, int *ret_fd, off_t *ret_offset);
+
+/* Starts uploading, reading, copying, zeroing and verifying large blocks. */
+int workload_bulk_start(void);
 
 /* Starts watching the power button. Fails with -ENODEV if there is none. */
 int workload_power_start(void);

@@ -386,6 +386,19 @@ int workload_disk_start_writers(unsigned count, bool random_data,
     return 0;
 }
 
+int workload_disk_lend(off_t bytes, int *ret_fd, off_t *ret_offset)
+{
+    uint64_t first = WORKLOAD_MAX_WRITERS / 2, last = WORKLOAD_MAX_WRITERS - 1;
+
+    if ((uint64_t)bytes > (last - first) * writer_blocks * WORKLOAD_BLOCK) {
+        return -ENOSPC;
+    }
+    *ret_fd = disk_fds[0];
+    *ret_offset =
+        (off_t)((writer_start + first * writer_blocks) * WORKLOAD_BLOCK);
+    return 0;
+}
+
 /* Returns the byte that fills the range, or -1 if there is none. */
 static int read_filler(uint8_t *data, off_t offset)
 {

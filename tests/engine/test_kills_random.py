@@ -11,9 +11,11 @@ pytestmark = pytest.mark.parallel
 
 @pytest.fixture
 def random_guest(boot_guest, request, seed):
-    def boot(env=None, replicated=False, **settings):
+    def boot(env=None, replicated=False, load=None, **settings):
         rng = kills.guest_rng(request.node.originalname, seed)
-        pair = boot_guest(VmConfig.random(rng, replicated=replicated), env=env)
+        config = VmConfig.random(rng, replicated=replicated,
+                                 **({"load": load} if load else {}))
+        pair = boot_guest(config, env=env)
         if rng.random() < 0.5:
             # The standby frequently tests that it can load a checkpoint.
             settings["trial_ms"] = 200
@@ -31,6 +33,13 @@ def test_shared_disks(random_guest, run_scenario):
 @pytest.mark.seeds(full=16)
 def test_replicated_disks(random_guest, run_scenario):
     run_scenario(random_guest(replicated=True))
+
+
+@pytest.mark.seeds(full=16)
+def test_bulk_data(random_guest, run_scenario, seed):
+    """Reads are mirrored only if they would load the link."""
+    run_scenario(random_guest(replicated=True, load="bulk", link_mbit=400,
+                              compressed=seed % 3 == 0))
 
 
 @pytest.mark.seeds(full=16)

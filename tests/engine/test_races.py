@@ -90,17 +90,19 @@ def is_known(stacks, known):
                for patterns in known for either in (stacks, stacks[::-1]))
 
 
-def test_no_new_data_race(workdir, patched_lines, seed, runs, record_property):
+@pytest.mark.parametrize("load", ["writer", "bulk"])
+def test_no_new_data_race(workdir, patched_lines, load, seed, runs,
+                          record_property):
     rng = random.Random(seed)
-    config = VmConfig.random(rng, vcpus=2, load="writer", nics=("virtio",),
-                             disks=("blk", "scsi"),
+    config = VmConfig.random(rng, vcpus=2, load=load, nics=("virtio",),
+                             disks=("blk", "scsi"), replicated=load == "bulk",
                              extras=("iothread", "rng", "agent"))
     env = {"TSAN_OPTIONS": f"log_path={workdir}/tsan history_size=7 "
                            "exitcode=0 detect_deadlocks=0"}
     with Testbed(workdir, config, series.run_build("--tsan"), env) as testbed:
         pair = Pair(testbed)
         # The sanitizer does not see the synchronization inside GnuTLS.
-        pair.configure(tls=None)
+        pair.configure(tls=None, link_mbit=100 if load == "bulk" else 0)
         for _ in range(runs or 8):
             kills.run(pair, kills.random_scenario(rng), rng)
 

@@ -12,7 +12,7 @@ from kmrtest.engine import network, overload, statistics
 from kmrtest.engine.extras import Extras
 from kmrtest.engine.machine import assert_same_memory
 from kmrtest.engine.pair import LONG_TIMEOUT_MS, SHORT_TIMEOUT_MS
-from kmrtest.wait import now_us
+from kmrtest.wait import now_us, wait_for
 
 SCENARIOS = {}  # Each function has its weight in a random choice.
 SEEDS_PER_GUEST = 8
@@ -37,9 +37,27 @@ class Run:
             self.pair.assert_replicas_equal()
         self.extras.resize_balloon()
 
+    def move_bulk_data(self):
+        """Waits until the dictionary is in use, and may compare both sides."""
+        pair = self.pair
+
+        def is_used():
+            counts = pair.assert_protected()["dictionary"]
+            self.measured["dictionary"] = counts
+            return counts["copied"] and (counts["mirrored"]
+                                         or not pair.config.replicated)
+
+        wait_for("references to the dictionary", is_used, 120, 0.1)
+        # A CD drive may write to the memory of a paused guest.
+        if pair.config.replicated and self.rng.random() < 0.5:
+            self.sleep()
+            pair.assert_replicas_equal(memory="cd" not in pair.config.extras)
+
     def work(self, *duration):
         """Lets the protected guest work, and checks the engine's statistics."""
         pair = self.pair
+        if pair.config.load == "bulk":
+            self.move_bulk_data()
         self.sleep(*duration)
         info = pair.assert_protected()
         # The copy of replicated disks uses up checkpoint numbers, too.

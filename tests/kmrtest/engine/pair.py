@@ -6,6 +6,7 @@ import time
 import uuid
 
 from kmrtest.engine import link, network, statistics
+from kmrtest.engine.machine import assert_same_memory
 from kmrtest.engine.qtest import INCOMING
 from kmrtest.engine.tls import Keys
 from kmrtest.engine.vmconfig import LOADS
@@ -39,12 +40,13 @@ class Pair:
         self.primary = testbed.start_machine(0)
         self.primary.wait_console(READY, BOOT_S)
 
-    def configure(self, tls="psk", round_trip_ms=0, compressed=False,
-                  **settings):
+    def configure(self, tls="psk", round_trip_ms=0, link_mbit=0,
+                  compressed=False, **settings):
         """Sets up the next streams. `settings` are for x-kemari-prepare."""
         self.tls = tls
         self.compressed = compressed
         self.round_trip_ms = round_trip_ms
+        self.link_mbit = link_mbit
         self.settings = {"timeout_ms": LONG_TIMEOUT_MS, **settings}
 
     def command(self, machine, name, **arguments):
@@ -99,6 +101,8 @@ class Pair:
         self.standby.command("migrate-incoming", uri=f"tcp:127.0.0.1:{port}")
         if self.round_trip_ms:
             port = link.delay(port, self.round_trip_ms)
+        if self.link_mbit:
+            port = link.shape(port, self.link_mbit)
         self.primary.command("migrate", uri=f"tcp:127.0.0.1:{port}")
 
     def start_postcopy(self, hybrid):
@@ -126,13 +130,19 @@ class Pair:
         assert info["state"] == "protected", info.get("reason")
         return info
 
-    def assert_replicas_equal(self):
+    def assert_replicas_equal(self, memory=False):
         self.primary.command("stop")
         self.primary.wait_committed()
         # A write that waited for the write-intent bitmap continues after the
         # stop, and is in a later checkpoint. A real difference stays.
         wait_for("the replicas of the paused guest to be equal",
                  self.testbed.replicas_are_equal, 20, 0.3)
+        if memory:
+            wait_for("the held writes to complete",
+                     lambda: not self.primary.kemari()["held-requests"], 20)
+            self.primary.wait_committed()
+            assert_same_memory(self.primary, self.standby,
+                               self.config.memory_mib)
         self.resume()
 
     def resume(self):

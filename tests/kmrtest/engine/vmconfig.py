@@ -36,8 +36,9 @@ LOADS = {
     "clocks": Load("workload.clocks=1 workload.writers=1"),
     "overload": Load("workload.load=full:96 workload.writers=1",
                      {"connections": 4}),
+    "bulk": Load("workload.bulk=1", {"payload": 3072}),
 }
-RANDOM_LOADS = tuple(name for name in LOADS if name != "overload")
+RANDOM_LOADS = tuple(name for name in LOADS if name not in ("overload", "bulk"))
 
 
 @dataclasses.dataclass(frozen=True)
