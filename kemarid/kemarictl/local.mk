@@ -26,10 +26,12 @@ kemarictl_SOURCES = \
 	%D%/util/wait.c %D%/util/wait.h \
 	%D%/util/wrap.c %D%/util/wrap.h \
 	%D%/disk/alias.c %D%/disk/alias.h \
+	%D%/disk/backup_image.c %D%/disk/backup_image.h \
 	%D%/disk/backup_store.c %D%/disk/backup_store.h \
 	%D%/disk/backup_sums.c %D%/disk/backup_sums.h \
 	%D%/disk/chain.c %D%/disk/chain.h \
 	%D%/disk/digest.c %D%/disk/digest.h \
+	%D%/disk/digest_list.c %D%/disk/digest_list.h \
 	%D%/disk/disk_copy.c %D%/disk/disk_copy.h \
 	%D%/disk/image_rescue.c %D%/disk/image_rescue.h \
 	%D%/disk/image_size.c %D%/disk/image_size.h \

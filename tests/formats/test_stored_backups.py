@@ -6,7 +6,8 @@ import re
 
 import pytest
 
-from kmrtest.formats import each_release
+from kmrtest import digest_lists
+from kmrtest.formats import UNRELEASED, each_release
 from kmrtest.lab import backups, base, ledger, pair, plain, tpm_vm
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
@@ -54,6 +55,14 @@ def restore_incremental_backup(stored):
     for offset_mib in 32, 33:  # One is in each backup.
         guest.qemu_io(node, f"read -P {offset_mib} {offset_mib}M 1M", "-rU")
 
+    # The chain goes on, and gets a list of digests only if it has them.
+    has_lists = any(store.glob("*-full/vda.digests"))
+    backups.fill(guest, 0, 32, 1)
+    later = backups.Backup(node, "vm0")
+    assert later.name.endswith("-inc")
+    assert (later.path / "vda.digests").exists() == has_lists
+    backups.assert_same(later.image, guest.file(node))
+
 
 def undo_killed_adoption(stored):
     guest = ledger.LedgerVM("adopted")
@@ -93,3 +102,21 @@ def undo_killed_adoption(stored):
 def test_backup_and_adoption(lab, stored):
     restore_incremental_backup(stored)
     undo_killed_adoption(stored)
+
+
+def test_chain_with_digests(lab):
+    store = backups.outside(f"{base.SHARED}/listed")
+    base.run(["tar", "-xf", UNRELEASED / "listed.tar.gz", "-C", store.parent])
+    image, = store.glob("*-inc/vda.qcow2")
+    digest_lists.assert_describe(image)
+    ledger.assemble()
+    guest = ledger.LedgerVM("listed")
+    guest.deploy()
+    backups.fill(guest, 9, 32, 1)
+    before = backups.snapshot(guest, "node1")
+
+    kept, = backups.restore("node1", "listed", f"--from={image.parent.name}")
+    backups.assert_same(image, guest.file("node1"))
+    # The undo point has a list only if the stored ones were used.
+    digest_lists.assert_describe(backups.outside(kept) / "vda.qcow2")
+    backups.assert_same(backups.outside(kept) / "vda.qcow2", before)

@@ -10,6 +10,8 @@ import pytest
 
 from kmrtest import build
 
+UNRELEASED = build.TESTS / "formats/0.4.0-pre"
+
 
 class Stored:
     """`facts` has what the release itself has reported about its files."""

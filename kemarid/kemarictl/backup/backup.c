@@ -9,15 +9,12 @@
 #include "kemarictl/backup/backup.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 
-#include "common/safepath.h"
 #include "kemarictl/backup/backup_job.h"
+#include "kemarictl/disk/backup_image.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/disk/disk_copy.h"
-#include "kemarictl/disk/image_tool.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/root_dir.h"
@@ -27,6 +24,8 @@
 
 #define SCRATCH_DEFAULT "/var/lib/libvirt/images"
 #define TOOL_TIMEOUT_MS 60000u
+/* One night's backup may be after midnight, and the next one's before. */
+#define PAUSE_MAX_S (12 * 60 * 60)
 
 /* ---- The checks ---- */
 
@@ -110,9 +109,21 @@ kmr_err kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store)
 
 /* ---- The copy ---- */
 
+/* A time that is unknown, or ahead of this node's clock, is not of today. */
+static bool is_of_today(time_t then)
+{
+    time_t now = time(NULL);
+    struct tm today, day;
+
+    return then <= now && now - then < PAUSE_MAX_S &&
+           localtime_r(&now, &today) && localtime_r(&then, &day) &&
+           day.tm_yday == today.tm_yday;
+}
+
 /* Returns the name of the backup to build on, or NULL to begin a chain. */
 static const char *choose_parent(const char *vm, const char *store,
-                                 unsigned chain_max, bool trust_chain)
+                                 unsigned chain_max,
+                                 enum kmr_ctl_backup_check check)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
     unsigned count = g_strv_length(names), length = 0;
@@ -123,8 +134,12 @@ static const char *choose_parent(const char *vm, const char *store,
     if (count == 0 || length >= chain_max) {
         return NULL;
     }
-    if (!trust_chain &&
-        kmr_ctl_backup_store_verify(store, names[count - 1]) != 0) {
+    bool quick =
+        check == KMR_CTL_BACKUP_CHECK_DAILY &&
+        is_of_today(kmr_ctl_backup_store_time(store, names[count - 1]));
+
+    if (check != KMR_CTL_BACKUP_CHECK_NEVER &&
+        kmr_ctl_backup_store_verify(store, names[count - 1], quick) != 0) {
         fprintf(stderr, "%s: WARNING: %s; beginning a new chain\n", vm,
                 kmr_ctl_last_error());
         return NULL;
@@ -132,51 +147,35 @@ static const char *choose_parent(const char *vm, const char *store,
     return kmr_ctl_text("%s", names[count - 1]);
 }
 
-/* With a writable descriptor, even our exit would wait for a hung server. */
-static kmr_err create_image(const char *path, const char *name)
-{
-    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, name);
-
-    TRY(MIN(fd, 0));
-    int handle = kmr_safepath_reopen(fd, O_PATH);
-
-    return handle < 0 ? kmr_ctl_error_file("open", name, handle) : handle;
-}
-
-/* `parent` is the path of the previous backup relative to `path`, or NULL. */
+/* `image` has the backup's path and its parent, and is completed here. */
 static kmr_err copy_disk(const char *vm, struct kmr_ctl_copy_end source,
-                         const char *target, const char *path,
-                         const char *parent)
+                         const char *target, struct kmr_ctl_backup_image image)
 {
-    const char *name = kmr_ctl_text("%s" KMR_CTL_BACKUP_IMAGE_SUFFIX, target);
-    const char *file = kmr_ctl_text("%s/%s", path, name);
+    struct kmr_ctl_copy copy = { .label = kmr_ctl_text("%s: copying %s", vm,
+                                                       target) };
     g_autofree char *below =
-        parent ? g_canonicalize_filename(parent, path) : NULL;
-    int fd = create_image(path, name);
-    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image =
-        kmr_ctl_chain_new(fd, file, "qcow2");
-    uint64_t bytes = 0, old_bytes;
+        image.parent ? g_canonicalize_filename(image.parent, image.path) : NULL;
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *backing = NULL;
+    uint64_t old_bytes;
 
-    TRY(fd < 0 ? fd : kmr_ctl_disk_copy_size(&source, &bytes));
+    TRY(kmr_ctl_disk_copy_size(&source, &image.bytes));
     /* The parent lacks a disk that was attached later. */
-    if (below &&
-        QUIETLY(kmr_ctl_backup_store_chain(below, target, &image->backing,
-                                           &old_bytes)) == 0) {
-        /* With a relative name in the header, the store can be moved. */
-        g_free(image->backing->name);
-        image->backing->name = g_build_filename(parent, name, NULL);
+    if (below && QUIETLY(kmr_ctl_backup_store_chain(below, target, &backing,
+                                                    &old_bytes)) == 0) {
         /* A resize sets no bits, although it may uncover data. */
-        source.bitmap = old_bytes == bytes ? KMR_CTL_BACKUP_JOB_BITMAP : NULL;
+        source.bitmap =
+            old_bytes == image.bytes ? KMR_CTL_BACKUP_JOB_BITMAP : NULL;
     }
-    TRY(kmr_ctl_image_tool_create(image, bytes));
-    return kmr_ctl_disk_copy(&source, image,
-                             kmr_ctl_text("%s: copying %s", vm, target));
+    image.target = target;
+    image.backing = backing;
+    return kmr_ctl_backup_image_write(&image, &source, &copy);
 }
 
 /* Copies the UEFI variables and the disks. A stopped VM has no `socket`. */
-static kmr_err copy_all(const char *vm, const char *socket, const char *path,
-                        const char *parent)
+static kmr_err copy_all(const char *vm, const char *socket,
+                        const struct kmr_ctl_backup_image *image)
 {
+    const char *path = image->path;
     struct kmr_ctl_domain *domain = NULL;
 
     TRY(kmr_ctl_backup_store_domain(path, &domain));
@@ -195,7 +194,7 @@ static kmr_err copy_all(const char *vm, const char *socket, const char *path,
             TRY(kmr_ctl_chain_open(disk, &chain));
         }
         TRY(copy_disk(vm, chain ? *KMR_CTL_COPY_END(chain) : export,
-                      disk->target, path, parent));
+                      disk->target, *image));
     }
     return 0;
 }
@@ -210,8 +209,8 @@ kmr_err kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm,
     return kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_DOMAIN, xml);
 }
 
-static kmr_err copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
-                            const char *link)
+static kmr_err copy_stopped(const struct kmr_ctl_vm *vm,
+                            const struct kmr_ctl_backup_image *image)
 {
     KMR_CTL_VM_AUTO struct kmr_ctl_vm before = { .name = vm->name };
     KMR_CTL_VM_AUTO struct kmr_ctl_vm after = { .name = vm->name };
@@ -221,8 +220,8 @@ static kmr_err copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
     TRY(kmr_ctl_vm_check_images(&before));
     TRY(kmr_ctl_vm_refresh(&before));
     TRY(kmr_ctl_nvram_fetch(vm));
-    TRY(kmr_ctl_backup_save_domain(vm, path));
-    TRY(copy_all(vm->name, NULL, path, link));
+    TRY(kmr_ctl_backup_save_domain(vm, image->path));
+    TRY(copy_all(vm->name, NULL, image));
     TRY(kmr_ctl_vm_refresh(&after));
     /* Pacemaker does not know of our lock. Each boot changes the record. */
     if (after.generation != before.generation || after.primary[0] ||
@@ -233,8 +232,9 @@ static kmr_err copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
 }
 
 static kmr_err copy_running(const struct kmr_ctl_operation *op,
-                            const char *path, const char *link)
+                            const struct kmr_ctl_backup_image *image)
 {
+    const char *path = image->path, *link = image->parent;
     const char *below = link ? kmr_ctl_text("%s/%s", path, link) : NULL;
     g_autofree char *scratch = NULL;
     struct kmr_ctl_backup_job job;
@@ -243,7 +243,7 @@ static kmr_err copy_running(const struct kmr_ctl_operation *op,
     /* After Ctrl-Z, a drain in QEMU would wait for us to read its reply. */
     signal(SIGTSTP, SIG_IGN);
     TRY(kmr_ctl_backup_job_start(op->vm.name, scratch, path, below, &job));
-    int err = copy_all(op->vm.name, job.socket, path, link);
+    int err = copy_all(op->vm.name, job.socket, image);
 
     kmr_ctl_backup_job_end(&job);
     if (err == -ECONNRESET) {
@@ -258,14 +258,19 @@ static kmr_err copy_running(const struct kmr_ctl_operation *op,
 
 static kmr_err write_backup(const struct kmr_ctl_operation *op,
                             const char *store, const char *parent,
-                            char **ret_path)
+                            bool is_remote, char **ret_path)
 {
-    const char *link = parent ? kmr_ctl_text("../%s", parent) : NULL;
     g_autofree char *path = NULL;
 
     TRY(kmr_ctl_backup_store_begin(store, &path));
-    TRY(op->vm.runs_here ? copy_running(op, path, link)
-                         : copy_stopped(&op->vm, path, link));
+    const struct kmr_ctl_backup_image image = {
+        .path = path,
+        .parent = parent ? kmr_ctl_text("../%s", parent) : NULL,
+        .is_remote = is_remote,
+    };
+
+    TRY(op->vm.runs_here ? copy_running(op, &image)
+                         : copy_stopped(&op->vm, &image));
     return kmr_ctl_backup_store_commit(path,
                                        parent ? KMR_CTL_BACKUP_INCREMENT
                                               : KMR_CTL_BACKUP_FULL,
@@ -274,15 +279,17 @@ static kmr_err write_backup(const struct kmr_ctl_operation *op,
 
 kmr_err kmr_ctl_backup_make(const struct kmr_ctl_operation *op,
                             const char *store, unsigned chain_max,
-                            bool trust_chain, const char **ret_name)
+                            enum kmr_ctl_backup_check check,
+                            const char **ret_name)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    const char *parent = choose_parent(vm->name, store, chain_max, trust_chain);
+    const char *parent = choose_parent(vm->name, store, chain_max, check);
     g_autofree char *path = NULL;
 
     printf("%s: starting %s backup\n", vm->name,
            parent ? "an incremental" : "a full");
-    int err = write_backup(op, store, parent, &path);
+    int err = write_backup(op, store, parent,
+                           check == KMR_CTL_BACKUP_CHECK_NEVER, &path);
 
     if (err) {
         kmr_ctl_backup_store_clean(store);

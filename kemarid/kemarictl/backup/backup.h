@@ -26,13 +26,20 @@ kmr_err kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store);
 kmr_err kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm,
                                    const char *path);
 
+/* This says when a backup verifies the chain that it continues. */
+enum kmr_ctl_backup_check {
+    KMR_CTL_BACKUP_CHECK_ALWAYS,
+    KMR_CTL_BACKUP_CHECK_DAILY, /* A day's later backups verify it quickly. */
+    KMR_CTL_BACKUP_CHECK_NEVER, /* It is remote, and its receiver does so. */
+};
+
 /*
  * Adds a backup, and gets its name as a scratch value. The VM either runs on
  * this node, or cannot start. A chain of `chain_max` backups is not continued.
- * With `trust_chain`, its checksums are not verified.
  */
 kmr_err kmr_ctl_backup_make(const struct kmr_ctl_operation *op,
                             const char *store, unsigned chain_max,
-                            bool trust_chain, const char **ret_name);
+                            enum kmr_ctl_backup_check check,
+                            const char **ret_name);
 
 #endif

@@ -235,7 +235,8 @@ static kmr_err run(struct kmr_ctl_operation *op)
     if (request->target) {
         return kmr_ctl_backup_label_set(store, request->target, request->label);
     }
-    TRY(kmr_ctl_backup_make(op, store, chain_max, false, &name));
+    TRY(kmr_ctl_backup_make(op, store, chain_max, KMR_CTL_BACKUP_CHECK_DAILY,
+                            &name));
     if (request->label) {
         TRY(kmr_ctl_backup_label_set(store, name, request->label));
     }

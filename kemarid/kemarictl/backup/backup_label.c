@@ -91,14 +91,15 @@ kmr_err kmr_ctl_backup_label_choose(const struct kmr_ctl_args *args,
     return *ret_name ? 0 : kmr_ctl_fail(-ENOENT, "%s has no backup", store);
 }
 
-kmr_err kmr_ctl_backup_label_verify(const char *store, const char *name)
+kmr_err kmr_ctl_backup_label_verify(const char *store, const char *name,
+                                    bool quick)
 {
     if (!kmr_ctl_backup_store_has(store, name)) {
         return kmr_ctl_fail(-ENOENT,
                             "there is no backup %s; for the names, run: ls %s",
                             name, store);
     }
-    int err = kmr_ctl_backup_store_verify(store, name);
+    int err = kmr_ctl_backup_store_verify(store, name, quick);
 
     if (err) {
         return kmr_ctl_fail(err, "%s; choose another backup with --from",

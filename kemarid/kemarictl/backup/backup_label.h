@@ -31,8 +31,9 @@ kmr_err kmr_ctl_backup_label_resolve(const char *store, const char *text,
 kmr_err kmr_ctl_backup_label_choose(const struct kmr_ctl_args *args,
                                     const char *store, const char **ret_name);
 
-/* Checks that the chosen backup exists, and is intact. */
-kmr_err kmr_ctl_backup_label_verify(const char *store, const char *name);
+/* Checks that the chosen backup exists, and verifies it (backup_store.h). */
+kmr_err kmr_ctl_backup_label_verify(const char *store, const char *name,
+                                    bool quick);
 
 /* Replaces the label of the backup `name`, or removes it for NULL. */
 kmr_err kmr_ctl_backup_label_set(const char *store, const char *name,

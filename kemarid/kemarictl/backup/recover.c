@@ -229,7 +229,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
 
     TRY(check_name(&op->vm));
     TRY(kmr_ctl_backup_label_choose(op->args, store, &name));
-    TRY(kmr_ctl_backup_label_verify(store, name));
+    TRY(kmr_ctl_backup_label_verify(store, name, false));
     recovery->backup = kmr_ctl_text("%s/%s", store, name);
     kmr_ctl_plan_summarize(&op->plan,
                            "%s is made from %s, with replicated disks.",

@@ -56,9 +56,18 @@ static kmr_err check_again(struct kmr_ctl_vm *vm,
 
 /* ---- Keeping the old data ---- */
 
-static kmr_err unpack(const struct kmr_ctl_restore *restore)
+/* No image is replaced without this, which verifies all that is used. */
+static kmr_err unpack(struct kmr_ctl_restore *restore)
 {
     KMR_INFO_EACH(image, restore->images) {
+        if (kmr_ctl_restore_image_needs_all(image)) {
+            TRY(kmr_ctl_restore_plan_verify(restore));
+        }
+    }
+    KMR_INFO_EACH(image, restore->images) {
+        if (!restore->is_verified) {
+            TRY(kmr_ctl_restore_image_verify(image));
+        }
         TRY(kmr_ctl_restore_image_unpack(image));
     }
     return 0;

@@ -10,9 +10,12 @@
 #include "kemarictl/backup/backup_label.h"
 #include "kemarictl/backup/restore_replicas.h"
 #include "kemarictl/backup/undo_point.h"
+#include "kemarictl/disk/backup_image.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/vm/genid.h"
 #include "kemarictl/vm/task.h"
+
+#define RECENT_S (24 * 60 * 60)
 
 const struct kmr_ctl_disk *kmr_ctl_restore_plan_counterpart(
     const struct kmr_ctl_domain *domain, const struct kmr_ctl_disk *other)
@@ -204,6 +207,49 @@ static kmr_err plan_images(struct kmr_ctl_operation *op,
     return 0;
 }
 
+/* ---- The backup ---- */
+
+/*
+ * A rollback verifies what it writes, once it knows that. But its undo point
+ * builds on all of the backup. So this is enough only for a recent one, on
+ * whose day the chain was verified. A preview is the way to check any backup.
+ */
+static bool may_verify_later(const struct kmr_ctl_operation *op,
+                             const struct kmr_ctl_restore *restore)
+{
+    time_t age_s =
+        time(NULL) - kmr_ctl_backup_store_time(restore->store, restore->name);
+
+    return restore->rolls_back && !op->dry_run && !op->resuming &&
+           kmr_ctl_command_flag(op->args, KMR_CTL_ACCEPT_DATA_LOSS) &&
+           age_s >= 0 && age_s < RECENT_S;
+}
+
+kmr_err kmr_ctl_restore_plan_verify(struct kmr_ctl_restore *restore)
+{
+    if (!restore->is_verified) {
+        TRY(kmr_ctl_backup_label_verify(restore->store, restore->name, false));
+        restore->is_verified = true;
+    }
+    return 0;
+}
+
+/* If all must be read anyway, the guest should still run meanwhile. */
+static bool has_digests(const struct kmr_ctl_restore *restore,
+                        const char *backup)
+{
+    KMR_CTL_EACH_WRITABLE(disk, restore->saved) {
+        KMR_CTL_DIGEST_LIST_AUTO struct kmr_ctl_digest_list *list = NULL;
+
+        if (is_saved(restore, disk) &&
+            QUIETLY(kmr_ctl_backup_image_digests(backup, disk->target,
+                                                 &list)) != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 kmr_err kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
                              struct kmr_ctl_restore *restore)
 {
@@ -215,9 +261,13 @@ kmr_err kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
     TRY(kmr_ctl_restore_plan_check_no_state(vm->name));
     TRY(kmr_ctl_restore_replicas_check_node(vm));
     TRY(kmr_ctl_restore_replicas_judge(vm, &restore->own, &restore->losses));
-    TRY(kmr_ctl_backup_label_verify(restore->store, restore->name));
+    restore->is_verified = !may_verify_later(op, restore);
+    TRY(kmr_ctl_backup_label_verify(restore->store, restore->name,
+                                    !restore->is_verified));
     TRY(kmr_ctl_backup_store_domain(backup, &restore->saved));
-    kmr_ctl_plan_note(&op->plan, "  the backup %s is intact", restore->name);
+    kmr_ctl_plan_note(&op->plan, "  the backup %s is %s", restore->name,
+                      restore->is_verified ? "intact"
+                                           : "verified before a disk changes");
     KMR_CTL_PLAN(&op->plan, KMR_CTL_STOP, .vm = vm->name);
     TRY(plan_images(op, restore, backup));
     /* Other disks would either stay partly written, or not be undone. */
@@ -227,6 +277,10 @@ kmr_err kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
         return kmr_ctl_operation_refuse(op);
     }
     restore->rolls_back &= kmr_ctl_restore_plan_can_roll_back(vm, restore);
+    if (!restore->is_verified &&
+        (!restore->rolls_back || !has_digests(restore, backup))) {
+        TRY(kmr_ctl_restore_plan_verify(restore));
+    }
     KMR_INFO_EACH(loss, restore->losses) {
         KMR_CTL_PLAN(&op->plan, KMR_CTL_GIVE_UP, .vm = vm->name, .text = loss);
     }

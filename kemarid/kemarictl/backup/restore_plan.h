@@ -23,6 +23,7 @@ struct kmr_ctl_restore {
     const char **losses; /* the preview's lines about the other replicas */
     bool partial;        /* A writable disk keeps its data. */
     bool has_nvram;      /* The UEFI variables are among the images. */
+    bool is_verified;    /* All of the backup has been read. */
 
     /* The steps set these. */
     const char *undo;     /* the undo point that has the old data, or NULL */
@@ -30,9 +31,12 @@ struct kmr_ctl_restore {
     bool is_barred; /* The marker prevents a boot, so that no longer counts. */
 };
 
-/* Verifies the backup, and declares the effects from the stop to the boot. */
+/* Checks the backup, and declares the effects from the stop to the boot. */
 kmr_err kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
                              struct kmr_ctl_restore *restore);
+
+/* Verifies all of the backup, unless the plan has done so. */
+kmr_err kmr_ctl_restore_plan_verify(struct kmr_ctl_restore *restore);
 
 /* Returns the writable disk of `domain` with the target of `other`, or NULL. */
 const struct kmr_ctl_disk *kmr_ctl_restore_plan_counterpart(

@@ -97,7 +97,9 @@ static kmr_err copy(struct kmr_ctl_operation *op, bool trust_chain)
     /* A full final copy would prolong the downtime. */
     unsigned chain_max = final ? 2 * CHAIN_MAX : CHAIN_MAX;
 
-    TRY(kmr_ctl_backup_make(op, store, damaged ? 1 : chain_max, trust_chain,
+    TRY(kmr_ctl_backup_make(op, store, damaged ? 1 : chain_max,
+                            trust_chain ? KMR_CTL_BACKUP_CHECK_NEVER
+                                        : KMR_CTL_BACKUP_CHECK_ALWAYS,
                             &name));
     if (damaged) {
         kmr_ctl_root_dir_remove(store, DAMAGED);
@@ -149,7 +151,7 @@ static kmr_err check_arrival(const struct kmr_ctl_vm *vm, json_int_t generation,
         printf("%s: no copy has arrived in %s\n", vm->name, vm->site.incoming);
         return 0;
     }
-    int err = kmr_ctl_backup_store_verify(store, name);
+    int err = kmr_ctl_backup_store_verify(store, name, false);
 
     if (err) {
         printf("%s: asking the other site for a full copy\n", vm->name);

@@ -220,9 +220,11 @@ char *kmr_ctl_backup_store_parent(const char *store, const char *name)
     return parent ? g_path_get_basename(parent) : NULL;
 }
 
-kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name)
+kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name,
+                                    bool quick)
 {
-    return kmr_ctl_backup_sums_verify(kmr_ctl_text("%s/%s", store, name));
+    return kmr_ctl_backup_sums_verify(kmr_ctl_text("%s/%s", store, name),
+                                      quick);
 }
 
 /* The header tells only whether there is a backing image, and not which one. */
@@ -314,7 +316,7 @@ kmr_err kmr_ctl_backup_store_commit(const char *path,
 
 static bool is_intact(const char *store, const char *name)
 {
-    if (kmr_ctl_backup_store_verify(store, name) != 0) {
+    if (kmr_ctl_backup_store_verify(store, name, false) != 0) {
         fprintf(stderr, "kemarictl: %s; keeping an older chain\n",
                 kmr_ctl_last_error());
         return false;
@@ -355,13 +357,17 @@ static GStrv list_expired(const char *store, GStrv names, unsigned keep,
     g_autoptr(GHashTable) needed =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
     g_autoptr(GStrvBuilder) expired = g_strv_builder_new();
+    /* This may have been made without reading its chain. */
+    g_autofree char *newest = kmr_ctl_backup_store_newest(store);
 
     for (unsigned i = g_strv_length(names); i-- > 0;) {
         if (keep > 0 || g_hash_table_contains(needed, names[i]) ||
             has_label(store, names[i])) {
             need_parent(needed, store, names, i);
-            keep -= keep > 0 && kmr_ctl_backup_store_is_full(names[i]) &&
-                    (!verify || is_intact(store, names[i]));
+            if (keep > 0 && kmr_ctl_backup_store_is_full(names[i])) {
+                keep -= !verify || is_intact(store, newest ? newest : names[i]);
+                g_clear_pointer(&newest, g_free);
+            }
         } else {
             g_strv_builder_add(expired, names[i]);
         }
@@ -379,7 +385,7 @@ GStrv kmr_ctl_backup_store_list_expiring(const char *store, unsigned keep)
 kmr_err kmr_ctl_backup_store_prune(const char *store, unsigned keep)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
-    g_auto(GStrv) expired = NULL;
+    g_auto(GStrv) most = NULL, expired = NULL;
     unsigned chains = 0;
 
     for (char **name = names; *name; name++) {
@@ -389,7 +395,9 @@ kmr_err kmr_ctl_backup_store_prune(const char *store, unsigned keep)
         return 0;
     }
     TRY(check_all_formats(store, names));
-    expired = list_expired(store, names, keep, true);
+    /* Labels can keep surplus chains for good, which must not cost a read. */
+    most = list_expired(store, names, keep, false);
+    expired = list_expired(store, names, keep, most[0] != NULL);
     for (char **name = expired; *name; name++) {
         printf("removing %s/%s\n", store, *name);
         TRY(kmr_ctl_root_dir_rename(store, *name,

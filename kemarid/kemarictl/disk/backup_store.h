@@ -14,7 +14,7 @@
  *
  * A backup gets its name only when it is complete and durable. Its file
  * SHA256SUMS covers its other files except the label, and the parent's
- * SHA256SUMS.
+ * SHA256SUMS. Among them is a list of digests for each image (backup_image.h).
  *
  * All access goes through root_dir.h. A store that it refuses lists no backup.
  *
@@ -96,8 +96,13 @@ enum kmr_ctl_backup_kind kmr_ctl_backup_store_kind(const char *name);
 /* Returns true if the newest backup is of a VM with another UUID. */
 bool kmr_ctl_backup_store_is_foreign(const char *store, const char *uuid);
 
-/* Checks each file that the backup `name` needs, and prints the progress. */
-kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name);
+/*
+ * Checks each file that the backup `name` needs, and prints the progress. With
+ * `quick`, an image is read only if its times show a change, so that bit rot
+ * goes unnoticed.
+ */
+kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name,
+                                    bool quick);
 
 /* Creates the directory for a new backup, and removes any incomplete ones. */
 kmr_err kmr_ctl_backup_store_begin(const char *store, char **ret_path);
@@ -115,9 +120,9 @@ void kmr_ctl_backup_store_clean(const char *store);
 
 /*
  * Removes all but the newest `keep` chains, and prints each backup's name. A
- * chain whose full backup is damaged does not count. What stays besides are the
- * labeled backups, the undo points that are younger than a kept chain, and all
- * that these depend on.
+ * chain whose full backup is damaged does not count, and nor does the newest
+ * one with any damage. What stays besides are the labeled backups, the undo
+ * points that are younger than a kept chain, and all that these depend on.
  */
 kmr_err kmr_ctl_backup_store_prune(const char *store, unsigned keep);
 

@@ -117,25 +117,75 @@ kmr_err kmr_ctl_backup_sums_parent(const char *path, char **ret_parent)
     return read_sums(path, &lines, ret_parent);
 }
 
-kmr_err kmr_ctl_backup_sums_verify(const char *path)
+static const char *file_of(const char *line)
+{
+    return line + DIGEST_LENGTH + strlen("  ");
+}
+
+static kmr_err verify_line(const char *path, const char *line)
+{
+    g_autoptr(GString) sum = g_string_new("");
+
+    TRY(add_sum(sum, path, file_of(line)));
+    if (!g_str_has_prefix(sum->str, line)) {
+        return kmr_ctl_fail(-EBADMSG,
+                            "%s/%s is damaged: its checksum has changed", path,
+                            file_of(line));
+    }
+    return 0;
+}
+
+/* Returns 0 after an error. An open file has its server's present times. */
+static int64_t changed_ns(const char *path, const char *name, bool content)
+{
+    KMR_CTL_FD_AUTO int fd = QUIETLY(kmr_ctl_root_dir_open(path, name));
+    struct stat status;
+
+    if (fd < 0 || fstat(fd, &status) != 0) {
+        return 0;
+    }
+    struct timespec time = content ? status.st_mtim : status.st_ctim;
+
+    return MIN(time.tv_sec, G_MAXUINT32) * INT64_C(1000000000) + time.tv_nsec;
+}
+
+/* No program can set a ctime, and the checksums are written last. */
+static bool is_untouched_image(const char *path, const char *name)
+{
+    int64_t image_ns = g_str_has_suffix(name, KMR_CTL_BACKUP_IMAGE_SUFFIX)
+                           ? changed_ns(path, name, false)
+                           : 0;
+
+    return image_ns > 0 && image_ns <= changed_ns(path, SUMS, true);
+}
+
+kmr_err kmr_ctl_backup_sums_verify(const char *path, bool quick)
 {
     g_autofree char *parent = NULL;
     char **lines = NULL;
 
-    printf("checking %s\n", path);
+    printf("checking %s%s\n", path, quick ? " for changed files" : "");
     TRY(read_sums(path, &lines, &parent));
     for (char **line = lines; *line; line++) {
-        const char *file = *line + DIGEST_LENGTH + strlen("  ");
-        g_autoptr(GString) sum = g_string_new("");
-
-        TRY(add_sum(sum, path, file));
-        if (!g_str_has_prefix(sum->str, *line)) {
-            return kmr_ctl_fail(-EBADMSG,
-                                "%s/%s is damaged: its checksum has changed",
-                                path, file);
+        if (!quick || !is_untouched_image(path, file_of(*line))) {
+            TRY(verify_line(path, *line));
         }
     }
-    return parent ? kmr_ctl_backup_sums_verify(parent) : 0;
+    return parent ? kmr_ctl_backup_sums_verify(parent, quick) : 0;
+}
+
+kmr_err kmr_ctl_backup_sums_verify_file(const char *path, const char *name,
+                                        char **ret_parent)
+{
+    char **lines = NULL;
+
+    TRY(read_sums(path, &lines, ret_parent));
+    for (char **line = lines; *line; line++) {
+        if (g_str_equal(file_of(*line), name)) {
+            return verify_line(path, *line);
+        }
+    }
+    return kmr_ctl_fail(-ENOENT, "%s has no %s", path, name);
 }
 
 kmr_err kmr_ctl_backup_sums_write(const char *path, const char *parent)

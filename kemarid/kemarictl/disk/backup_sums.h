@@ -3,8 +3,8 @@
 #define KMR_KEMARICTL_DISK_BACKUP_SUMS_H
 
 /*
- * The format version and the checksums of a backup, for backup_store.c. `path`
- * is the backup's directory. The functions block, and follow error.h.
+ * The format version and the checksums of a backup. `path` is the backup's
+ * directory. The functions block, and follow error.h.
  */
 
 #include "kemarictl/util/error.h"
@@ -23,7 +23,14 @@ kmr_err kmr_ctl_backup_sums_write(const char *path, const char *parent);
 /* Gets the parent's path to g_free(), or NULL for a full backup. */
 kmr_err kmr_ctl_backup_sums_parent(const char *path, char **ret_parent);
 
-/* Checks the files of the backup and of its ancestors, with progress. */
-kmr_err kmr_ctl_backup_sums_verify(const char *path);
+/*
+ * Checks the files of the backup and of its ancestors, with progress. With
+ * `quick`, an image is read only if its times show a change.
+ */
+kmr_err kmr_ctl_backup_sums_verify(const char *path, bool quick);
+
+/* Checks only the file `name`, which must be listed, and gets the parent. */
+kmr_err kmr_ctl_backup_sums_verify_file(const char *path, const char *name,
+                                        char **ret_parent);
 
 #endif

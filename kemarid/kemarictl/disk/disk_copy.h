@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "kemarictl/disk/chain.h"
+#include "kemarictl/disk/digest_list.h"
 #include "kemarictl/util/error.h"
 
 /* A disk is either a chain of images, or an export of a running NBD server. */
@@ -24,7 +25,7 @@ struct kmr_ctl_copy_end {
      * If the server lacks it, the whole disk is compared.
      */
     const char *bitmap;
-    /* So do these optional ranges of the source, in ascending order. */
+    /* So do these optional ranges of the source: whole clusters, in order. */
     const GArray *ranges;
 };
 
@@ -38,6 +39,9 @@ struct kmr_ctl_disk_range {
 /* Gets the size of `disk` as a guest sees it. */
 kmr_err kmr_ctl_disk_copy_size(const struct kmr_ctl_copy_end *disk,
                                uint64_t *ret_bytes);
+
+/* Returns true if the server of `disk` has its `bitmap`. */
+bool kmr_ctl_disk_copy_has_bitmap(const struct kmr_ctl_copy_end *disk);
 
 /* Reads the first `bytes` of `disk`. */
 kmr_err kmr_ctl_disk_copy_read(const struct kmr_ctl_copy_end *disk,
@@ -57,14 +61,25 @@ kmr_err kmr_ctl_disk_copy(const struct kmr_ctl_copy_end *source,
                           const struct kmr_ctl_chain *target,
                           const char *label);
 
-/*
- * Does the same, and gets a new array of ranges that cover all differences. The
- * sum of the bytes that were written goes to `ret_bytes`.
- */
-kmr_err kmr_ctl_disk_copy_noting(const struct kmr_ctl_copy_end *source,
-                                 const struct kmr_ctl_chain *target,
-                                 const char *label, GArray **ret_ranges,
-                                 uint64_t *ret_bytes);
+/* These are the further arguments and the results of a copy. */
+struct kmr_ctl_copy {
+    const char *label;
+    struct kmr_ctl_digest_list *known;    /* If set, the target is not read. */
+    struct kmr_ctl_digest_writer *writer; /* If set, it gets what is written. */
+    GArray *differences; /* If set, it gets ranges that cover all writes. */
+    uint64_t written;    /* bytes */
+    bool is_by_digests;  /* The copy has had `known`. */
+};
+
+/* Does the same, with those. */
+kmr_err kmr_ctl_disk_copy_with(const struct kmr_ctl_copy_end *source,
+                               const struct kmr_ctl_chain *target,
+                               struct kmr_ctl_copy *copy);
+
+/* Reads `disk`, and fails with -EBADMSG unless it has the digests `known`. */
+kmr_err kmr_ctl_disk_copy_verify(const struct kmr_ctl_copy_end *disk,
+                                 struct kmr_ctl_digest_list *known,
+                                 const char *label);
 
 /*
  * Copies a file of UEFI variables durably into the empty file `target_fd`.

@@ -13,8 +13,8 @@
 #include <glib.h>
 
 #include "common/safepath.h"
+#include "kemarictl/disk/backup_image.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/disk/disk_copy.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/util/effect.h"
 #include "kemarictl/util/error.h"
@@ -37,6 +37,7 @@ struct kmr_ctl_restore_image {
     bool usable;         /* The present image has a good header. */
     bool rolls_back;     /* An undo point has its content. */
     GArray *differences; /* the ranges that a rollback writes, if known */
+    bool is_by_digests;  /* The backup's images were not read to find them. */
     bool in_place;       /* `path` is overwritten, and not renamed. */
     /* Otherwise this is its directory, which QEMU's user might replace. */
     int directory;
@@ -230,36 +231,59 @@ kmr_err kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
                                       const char *path, const char *parent,
                                       uint64_t *bytes)
 {
-    const char *label =
-        kmr_ctl_text("comparing %s for the undo point", image->target);
-    g_autofree char *name = g_build_filename(path, image->file, NULL);
-    g_autofree char *link = g_build_filename("..", parent, image->file, NULL);
-    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, image->file);
     const struct kmr_ctl_copy_end present = { .chain = image->result };
-    struct kmr_ctl_chain below, overlay = {
-        .name = name, .format = "qcow2", .fd = fd, .backing = &below
+    struct kmr_ctl_backup_image overlay = {
+        .path = path,
+        .target = image->target,
+        .parent = kmr_ctl_text("../%s", parent),
+        .backing = image->source,
     };
-    uint64_t size, differing;
 
-    if (fd < 0) {
-        return fd;
-    }
     if (image->variables) {
-        return kmr_ctl_disk_copy_nvram(image->path, fd);
+        KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, image->file);
+
+        return fd < 0 ? fd : kmr_ctl_disk_copy_nvram(image->path, fd);
     }
-    below = *image->source;
-    below.name = link;
-    TRY(kmr_ctl_disk_copy_size(&present, &size));
-    TRY(kmr_ctl_image_tool_create(&overlay, size));
-    TRY(kmr_ctl_disk_copy_noting(&present, &overlay, label, &image->differences,
-                                 &differing));
-    *bytes += differing;
+    g_autoptr(GArray) ranges =
+        g_array_new(false, false, sizeof(struct kmr_ctl_disk_range));
+    struct kmr_ctl_copy copy = {
+        .label = kmr_ctl_text("comparing %s for the undo point", image->target),
+        .differences = ranges,
+    };
+
+    TRY(kmr_ctl_disk_copy_size(&present, &overlay.bytes));
+    TRY(kmr_ctl_backup_image_write(&overlay, &present, &copy));
+    image->differences = g_steal_pointer(&ranges);
+    image->is_by_digests = copy.is_by_digests;
+    *bytes += copy.written;
     return 0;
 }
 
 void kmr_ctl_restore_image_roll_back(struct kmr_ctl_restore_image *image)
 {
     image->rolls_back = true;
+}
+
+bool kmr_ctl_restore_image_needs_all(const struct kmr_ctl_restore_image *image)
+{
+    return !image->variables && !(image->rolls_back && image->is_by_digests);
+}
+
+kmr_err kmr_ctl_restore_image_verify(const struct kmr_ctl_restore_image *image)
+{
+    KMR_CTL_DIGEST_LIST_AUTO struct kmr_ctl_digest_list *known = NULL;
+    const struct kmr_ctl_copy_end used = { .chain = image->source,
+                                           .ranges = image->differences };
+
+    if (image->variables) {
+        return 0;
+    }
+    g_autofree char *backup = g_path_get_dirname(image->source->name);
+
+    TRY(kmr_ctl_backup_image_digests(backup, image->target, &known));
+    return kmr_ctl_disk_copy_verify(&used, known,
+                                    kmr_ctl_text("checking the data for %s",
+                                                 image->target));
 }
 
 /* Only a sparse file grows, but then the rollback must not fail halfway. */

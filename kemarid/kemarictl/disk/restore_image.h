@@ -65,6 +65,12 @@ kmr_err kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
  */
 void kmr_ctl_restore_image_roll_back(struct kmr_ctl_restore_image *image);
 
+/* Returns true if the next steps may read any part of the backup's image. */
+bool kmr_ctl_restore_image_needs_all(const struct kmr_ctl_restore_image *image);
+
+/* Otherwise this checks the clusters that they read, by their digests. */
+kmr_err kmr_ctl_restore_image_verify(const struct kmr_ctl_restore_image *image);
+
 /* Prepares the new image, which is possible while the guest runs. */
 kmr_err kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image);
 
