@@ -23,6 +23,9 @@
 /* A guest write may have to queue behind one read of this size. */
 #define READ_BYTES (1 * MiB)
 
+/* They take turns to read, so all but one can be hashing. */
+#define WORKERS 4
+
 typedef struct QEMU_PACKED KemariWireScan {
     uint32_t disk;
     uint32_t bytes;             /* 0 polls for the result. */
@@ -81,8 +84,12 @@ static void coroutine_fn scan_parts(KemariScan *scan, int64_t at, int64_t end,
 {
     for (; at < end; at += step) {
         KemariScanPart part = { scan, at, MIN(at + step, end) };
-        int ret = kemari_disk_read(scan->disk, scan->offset + at, part.end - at,
-                                   scan->data + at);
+        int ret;
+
+        qemu_co_mutex_lock(&scan->reading);
+        ret = kemari_disk_read(scan->disk, scan->offset + at, part.end - at,
+                               scan->data + at);
+        qemu_co_mutex_unlock(&scan->reading);
 
         /* A positive result is a hole, whose digests remain all zeroes. */
         if (ret == 0) {
@@ -95,16 +102,34 @@ static void coroutine_fn scan_parts(KemariScan *scan, int64_t at, int64_t end,
     }
 }
 
+/* Scans parts until none is left.  The last worker completes the scan. */
+static void coroutine_fn worker_entry(void *opaque)
+{
+    KemariScan *scan = opaque;
+
+    while (scan->result.hole < scan->bytes && scan->taken < scan->bytes) {
+        int64_t at = scan->taken;
+
+        scan->taken = MIN(at + READ_BYTES, scan->bytes);
+        scan_parts(scan, at, scan->taken, READ_BYTES);
+    }
+    if (!--scan->workers) {
+        qatomic_store_release(&scan->done, true);
+        kemari_disk_scan_unref(scan);
+    }
+}
+
 static void coroutine_fn scan_entry(void *opaque)
 {
     KemariScan *scan = opaque;
 
     scan->result.hole = kemari_disk_hole_size(scan->disk, scan->offset);
-    if (scan->result.hole < scan->bytes) {
-        scan_parts(scan, 0, scan->bytes, READ_BYTES);
+    qemu_co_mutex_init(&scan->reading);
+    scan->workers = WORKERS;
+    for (int i = 0; i < WORKERS; i++) {
+        aio_co_enter(qemu_get_aio_context(),
+                     qemu_coroutine_create(worker_entry, scan));
     }
-    qatomic_store_release(&scan->done, true);
-    kemari_disk_scan_unref(scan);
 }
 
 KemariScan *kemari_disk_scan_start(KemariDisk *disk, int64_t offset,

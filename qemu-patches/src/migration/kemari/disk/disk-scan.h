@@ -12,6 +12,7 @@
 #define MIGRATION_KEMARI_DISK_SCAN_H
 
 #include "io/channel.h"
+#include "qemu/coroutine.h"
 #include "migration/kemari/stream/records.h"
 #include "disks.h"
 
@@ -30,6 +31,11 @@ typedef struct KemariScan {
     bool done;                  /* atomic; then @data and @result are valid */
     uint8_t *data;              /* undefined for blocks of zeroes */
     KemariScanResult result;
+
+    /* Private to the scan's coroutines, which all run in the main loop */
+    CoMutex reading;
+    int64_t taken;              /* bytes that a worker has begun to scan */
+    unsigned workers;
 } KemariScan;
 
 /**
