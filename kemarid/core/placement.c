@@ -102,7 +102,10 @@ static enum resync resync_to(const struct kmr_pair *pair,
     }
     relation = kmr_replica_compare(&disks->replica.meta, &peer->replica);
     if (is_replaced(pair, peer)) {
-        return RESYNC_COMPARED;
+        return kmr_replica_rollback_copy(&disks->replica.meta,
+                                         &peer->replica) != 0
+                   ? RESYNC_CHANGES
+                   : RESYNC_COMPARED;
     }
     if (relation != KMR_RELATION_EARLIER) {
         return kmr_relation_allows_copy(relation) ? RESYNC_ALL : RESYNC_REFUSED;

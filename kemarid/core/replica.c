@@ -149,12 +149,9 @@ enum kmr_relation kmr_replica_compare_history(const struct kmr_metadata *source,
     return KMR_RELATION_UNRELATED;
 }
 
-/*
- * Returns true if an operator has given up `target` in its present state, by a
- * force-boot of the source's data or by `kemarictl discard`.
- */
-static bool is_discarded(const struct kmr_metadata *source,
-                         const struct kmr_replica *target)
+/* Returns true if a force-boot has given up `target` in its present state. */
+static bool is_replaced(const struct kmr_metadata *source,
+                        const struct kmr_replica *target)
 {
     uint64_t fingerprint = kmr_replica_fingerprint(target);
 
@@ -163,7 +160,33 @@ static bool is_discarded(const struct kmr_metadata *source,
             return true;
         }
     }
-    return target->meta.discarded == fingerprint;
+    return false;
+}
+
+uint64_t kmr_replica_stop_id(const struct kmr_metadata *meta, uint64_t copy)
+{
+    const uint64_t parts[] = { meta->history[0].id, meta->history[0].epoch,
+                               copy };
+
+    if (!meta->in_sync || meta->open || meta->crashed || meta->outdated ||
+        meta->tainted || copy == 0) {
+        return 0;
+    }
+    return kmr_fnv1a(KMR_FNV1A_INIT, parts, sizeof(parts));
+}
+
+uint64_t kmr_replica_rollback_copy(const struct kmr_metadata *source,
+                                   const struct kmr_replica *target)
+{
+    /*
+     * Once the source has had a peer, its bitmap under this name is for a later
+     * state, from which the target's host may have gone back to a snapshot.
+     */
+    if (source->peer_copy != 0 || !is_replaced(source, target) ||
+        target->images != KMR_IMAGES_INTACT || target->has_device) {
+        return 0;
+    }
+    return kmr_replica_stop_id(&target->meta, target->meta.copy);
 }
 
 enum kmr_relation kmr_replica_compare(const struct kmr_metadata *source,
@@ -176,7 +199,9 @@ enum kmr_relation kmr_replica_compare(const struct kmr_metadata *source,
     if (target->empty) {
         return KMR_RELATION_EMPTY;
     }
-    if (is_discarded(source, target)) {
+    /* An operator has given it up, by a force-boot or `kemarictl discard`. */
+    if (is_replaced(source, target) ||
+        target->meta.discarded == kmr_replica_fingerprint(target)) {
         return KMR_RELATION_DISCARDED;
     }
     /* The images have data, but no metadata tells where it came from. */

@@ -188,6 +188,23 @@ bool kmr_replica_is_intact(const struct kmr_replica *replica);
 /* Returns true if `peer` has seen a later state of the replica of `meta`. */
 bool kmr_replica_was_rolled_back(const struct kmr_metadata *meta,
                                  const struct kmr_metadata *peer);
+
+/*
+ * Returns a name for the data that the replica `copy` had when the guest last
+ * stopped, or 0 unless the replica of `meta` has stayed equal to its peer
+ * since. Both replicas of that stop compute the same name.
+ */
+uint64_t kmr_replica_stop_id(const struct kmr_metadata *meta, uint64_t copy);
+
+/*
+ * Returns that name of `target` if it still has that data, a force-boot of
+ * `source` has given it up, and it is the first peer since. Otherwise returns
+ * 0. As its new `copy`, the name makes only one bitmap valid: that of a source
+ * which has had the same data, and knows what a restore has changed in it.
+ */
+uint64_t kmr_replica_rollback_copy(const struct kmr_metadata *source,
+                                   const struct kmr_replica *target);
+
 /* Returns the metadata of `replica` at epoch 0 of the new timeline `id`. */
 struct kmr_metadata kmr_replica_fork(const struct kmr_replica *replica,
                                      uint64_t id);

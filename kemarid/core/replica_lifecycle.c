@@ -185,7 +185,10 @@ static void open_as_target(struct kmr_step *step)
     /* Under a new `copy` ID, the source does not use its bitmap for us. */
     meta.copy = bitmap_is_valid(&source, ours) && !may_hide_change(step)
                     ? ours->meta.copy
-                    : meta.instance;
+                    : kmr_replica_rollback_copy(&source, ours);
+    if (meta.copy == 0) {
+        meta.copy = meta.instance;
+    }
     /* No bitmap has the writes of a feed, whose source may also change. */
     if (pair->spare.is_local) {
         meta.source = meta.copy = meta.instance;

@@ -40,6 +40,7 @@ struct kmr_local_replica {
     char *sizes;               /* see kmr_local_replica_sizes() */
     char *in_use;              /* see kmr_local_replica_in_use() */
     json_t *findings;          /* see kmr_local_replica_findings() */
+    json_t *rollback;          /* the store's note for the QEMU `opened` */
     uint64_t opened, previous; /* see kmr_local_replica_take_bitmap() */
     struct kmr_job *bitmap;    /* opens the file for the QEMU `opened` */
     struct {
@@ -132,6 +133,27 @@ bool kmr_local_replica_take_bitmap(struct kmr_vm *vm, int *ret_fd,
     g_clear_pointer(&vm->replica->bitmap, kmr_job_free);
     *ret_instance = vm->replica->previous;
     return true;
+}
+
+char *kmr_local_replica_in_sync_command(struct kmr_vm *vm)
+{
+    json_auto_t *note = g_steal_pointer(&vm->replica->rollback);
+    uint64_t peer = vm->pair.disks.boot.equal_copy;
+    char uuid[KMR_UUID_MAX];
+
+    if (note && vm->replica->opened == kmr_replica_id(vm->pair.instance)) {
+        peer = kmr_json_u64(note, "peer");
+    }
+    if (peer == 0) {
+        return NULL;
+    }
+    kmr_local_replica_uuid(peer, uuid);
+    json_auto_t *command =
+        json_pack("{s:s, s:{s:s, s:O*}}", "execute", "x-kemari-assume-in-sync",
+                  "arguments", "data-id", uuid, "dirty",
+                  json_object_get(note, "dirty"));
+
+    return json_dumps(command, JSON_COMPACT);
 }
 
 void kmr_local_replica_follow(struct kmr_vm *vm, const char *xml)
@@ -256,6 +278,8 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
 
         replica->opened = meta->instance;
         replica->previous = unchanged ? old->meta.instance : 0;
+        json_decref(replica->rollback);
+        replica->rollback = json_incref(json_object_get(reply, "rollback"));
         start_opening_bitmap(vm);
         g_free(replica->xml);
         replica->xml = g_strdup(kmr_json_string(reply, "xml"));
@@ -355,5 +379,6 @@ void kmr_local_replica_detach(struct kmr_vm *vm)
     g_free(vm->replica->sizes);
     g_free(vm->replica->in_use);
     json_decref(vm->replica->findings);
+    json_decref(vm->replica->rollback);
     g_clear_pointer(&vm->replica, g_free);
 }

@@ -84,6 +84,13 @@ void kmr_local_replica_omit_disk(struct kmr_vm *vm, const char *target);
 bool kmr_local_replica_take_bitmap(struct kmr_vm *vm, int *ret_fd,
                                    uint64_t *ret_instance);
 
+/*
+ * Returns the QMP command, to g_free(), that tells a booting QEMU which other
+ * replica equals its own, and where a rollback has changed that. Returns NULL
+ * if there is none, so that the first resync has to compare all.
+ */
+char *kmr_local_replica_in_sync_command(struct kmr_vm *vm);
+
 /* Formats a replica's 64-bit ID as the UUID that QEMU expects. */
 void kmr_local_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX]);
 

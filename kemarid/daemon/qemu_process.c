@@ -498,27 +498,18 @@ static void run_guest(const struct kmr_qmp_client_reply *reply, void *user)
 /* Tells a new primary QEMU about the replicas, then runs the guest. */
 static void resume(struct kmr_vm *vm)
 {
-    char command[KMR_QMP_COMMAND_MAX] = KMR_QMP("query-status"),
-         peer_uuid[KMR_UUID_MAX];
+    g_autofree char *command = kmr_local_replica_in_sync_command(vm);
 
     kmr_bitmap_file_pass(vm);
     /* If this fails, it is repeated when replication starts. */
     kmr_mismatch_restore(vm);
     /*
-     * `equal_copy` names another replica that is known to be identical, so the
-     * first resync need not compare it. Without one, query-status only serves
-     * to wait until QEMU has handled the commands above.
+     * QEMU has to know about the replicas before the guest writes. query-status
+     * only serves to wait until it has handled the commands above.
      */
-    if (vm->pair.disks.boot.equal_copy != 0) {
-        kmr_local_replica_uuid(vm->pair.disks.boot.equal_copy, peer_uuid);
-        snprintf(command, sizeof(command),
-                 "{\"execute\":\"x-kemari-assume-in-sync\","
-                 "\"arguments\":{\"data-id\":\"%s\"}}",
-                 peer_uuid);
-    }
-    /* QEMU has to know about the replicas before the guest writes. */
     if (!vm->pair.consensus.record.replicated ||
-        kmr_qemu_monitor_send(vm, command, run_guest) != 0) {
+        kmr_qemu_monitor_send(vm, command ? command : KMR_QMP("query-status"),
+                              run_guest) != 0) {
         run_guest(NULL, vm);
     }
 }

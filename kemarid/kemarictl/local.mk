@@ -44,6 +44,7 @@ kemarictl_SOURCES = \
 	%D%/disk/replica_inspect.c %D%/disk/replica_inspect.h \
 	%D%/disk/reservation.c %D%/disk/reservation.h \
 	%D%/disk/restore_image.c %D%/disk/restore_image.h \
+	%D%/disk/rollback_note.c %D%/disk/rollback_note.h \
 	%D%/disk/sandbox.c %D%/disk/sandbox.h \
 	%D%/disk/swtpm.c %D%/disk/swtpm.h \
 	%D%/disk/tpm_image.c %D%/disk/tpm_image.h \

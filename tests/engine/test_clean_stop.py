@@ -127,6 +127,42 @@ def test_next_boot_reads_little_of_a_terabyte(qemu, record_property):
     assert read_mib < 64
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("valid", [True, False])
+def test_resync_covers_the_ranges_of_a_restore(qemu, valid):
+    a, b = two_nodes(qemu, GIB)
+    fill(a, 0, 128 * MIB)
+    vm = Vm(a)
+    vm.protect(b)
+    power_off(a)
+    assert wait_shutdown(a) == IN_SYNC
+    a.kill()
+    b.kill()
+    restored = {"filename": str(a.path), "offset": 20 * REGION - BLOCK,
+                "bytes": MIB}
+    fill(a, restored["offset"], MIB)
+    vm.boot(a, "-S")
+
+    def assume(*ranges):
+        a.machine.command("x-kemari-assume-in-sync", data_id=b.data_id,
+                          dirty=ranges)
+
+    if valid:
+        assume(restored)
+    else:
+        for wrong in ({"filename": str(b.path)}, {"offset": GIB},
+                      {"bytes": 2**64 - 1}):
+            with pytest.raises(QemuError, match="is no replicated disk with"):
+                assume(restored | {"offset": 0}, restored | wrong)
+    a.machine.command("cont")
+    vm.prepare(b)
+    before = bytes_read(b)
+    vm.migrate()
+    vm.confirm()
+    assert (bytes_read(b) - before < 64 * MIB) == valid
+    vm.assert_in_sync()
+
+
 @pytest.mark.quick
 def test_assume_in_sync_is_refused_once_the_guest_has_run(qemu):
     a, b = two_nodes(qemu)

@@ -17,7 +17,7 @@ import pytest
 
 from kmrtest import build
 from kmrtest.component import STATE_DIRECTORY, TIMEOUT, kemarictl, program, run
-from kmrtest.formats import (Stored, each_release, edit_state_file,
+from kmrtest.formats import (UNRELEASED, Stored, each_release, edit_state_file,
                              releases_with)
 from kmrtest.wait import wait_for
 
@@ -146,6 +146,18 @@ def test_replica_metadata(stored):
     later = set_format(path)
     assert UNKNOWN in kemarictl("replica", "vm0", input=request, status=1)
     assert path.read_text() == later
+
+
+def test_note_of_a_rollback_is_kept():
+    old = json.loads((UNRELEASED / "listed.replica").read_text())
+    path = STATE_DIRECTORY / "listed.replica"
+    path.write_text(json.dumps(old))
+    assert json.loads(kemarictl("replica", "listed", input=json.dumps({
+        "op": "update", "instance": old["meta"]["instance"],
+        "meta": old["meta"] | {"serial": "ff"}})))["done"]
+    new = json.loads(path.read_text())
+    assert int(new["meta"]["serial"], 16) == 0xff
+    assert new["rollback"] == old["rollback"] and old["rollback"]["dirty"]
 
 
 @releases_with("base-digests")

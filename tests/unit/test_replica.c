@@ -109,6 +109,61 @@ static void discard_lapses_with_the_next_write(void **state)
     assert_kept(target, DIVERGED);
 }
 
+static struct kmr_replica stopped_in_sync(void)
+{
+    struct kmr_replica replica = at(OTHER, 7);
+
+    replica.meta.copy = 10;
+    replica.meta.in_sync = true;
+    return replica;
+}
+
+static uint64_t copy_after_restore(struct kmr_replica target)
+{
+    const struct kmr_metadata restored = {
+        .vm = VM, .replaces = { kmr_replica_fingerprint(&target) }
+    };
+
+    return kmr_replica_rollback_copy(&restored, &target);
+}
+
+#define assert_no_rollback_copy(member, value)            \
+    do {                                                  \
+        struct kmr_replica changed = stopped_in_sync();   \
+                                                          \
+        changed.member = value;                           \
+        assert_int_equal(copy_after_restore(changed), 0); \
+    } while (0)
+
+static void rollback_copy_names_one_state_of_one_replica(void **state)
+{
+    struct kmr_replica target = stopped_in_sync(), peer = stopped_in_sync();
+    struct kmr_metadata restored = { .vm = VM };
+    uint64_t id = copy_after_restore(target);
+
+    (void)state;
+    peer.meta.copy = 11;
+    assert_int_not_equal(id, 0);
+    assert_int_not_equal(id, target.meta.copy);
+    assert_int_equal(id, kmr_replica_stop_id(&peer.meta, target.meta.copy));
+    assert_int_not_equal(id, copy_after_restore(peer));
+    target.meta.history[0].epoch--;
+    assert_int_not_equal(id, copy_after_restore(target));
+
+    assert_no_rollback_copy(images, KMR_IMAGES_CHANGED);
+    assert_no_rollback_copy(has_device, true);
+    assert_no_rollback_copy(meta.in_sync, false);
+    assert_no_rollback_copy(meta.crashed, true);
+    assert_no_rollback_copy(meta.outdated, true);
+    assert_no_rollback_copy(meta.tainted, true);
+
+    /* The target was not given up, or the source has had a peer since. */
+    assert_int_equal(kmr_replica_rollback_copy(&restored, &target), 0);
+    restored.replaces[0] = kmr_replica_fingerprint(&target);
+    restored.peer_copy = id;
+    assert_int_equal(kmr_replica_rollback_copy(&restored, &target), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -118,6 +173,7 @@ int main(void)
         cmocka_unit_test(foreign_replica_is_kept_unless_empty),
         cmocka_unit_test(changed_replica_is_kept),
         cmocka_unit_test(discard_lapses_with_the_next_write),
+        cmocka_unit_test(rollback_copy_names_one_state_of_one_replica),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

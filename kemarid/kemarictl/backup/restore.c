@@ -179,6 +179,9 @@ static kmr_err set_marker(xmlNode *config, const struct kmr_ctl_vm *vm)
 static kmr_err replace_images(const struct kmr_ctl_vm *vm,
                               const struct kmr_ctl_restore *restore)
 {
+    g_autoptr(GHashTable) written = g_hash_table_new(g_str_hash, g_str_equal);
+    struct kmr_ctl_rollback rollback = { .written = written };
+
     /* The guard judges once for all images, while they are still whole. */
     TRY(kmr_ctl_effect_begin(KMR_CTL_LOSES, vm->name));
     /* Each former owner is stopped or fenced, and the boot reserves again. */
@@ -186,11 +189,15 @@ static kmr_err replace_images(const struct kmr_ctl_vm *vm,
         TRY(kmr_ctl_reservation_run("release", vm->definition->xml));
     }
     /* The parameter ends if another node finishes, but the mark stays here. */
-    TRY(kmr_ctl_replica_history_begin_restore(vm->name, !restore->partial));
+    TRY(kmr_ctl_replica_history_begin_restore(vm->name, !restore->partial,
+                                              &rollback));
     KMR_INFO_EACH(image, restore->images) {
         TRY(kmr_ctl_restore_image_replace(image));
+        if (!kmr_ctl_restore_image_list_writes(image, written)) {
+            rollback.written = NULL;
+        }
     }
-    return kmr_ctl_replica_history_end_restore(vm->name);
+    return kmr_ctl_replica_history_end_restore(vm->name, &rollback);
 }
 
 kmr_err kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,

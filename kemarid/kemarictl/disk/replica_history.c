@@ -12,6 +12,7 @@
 #include "common/format.h"
 #include "core/text.h"
 #include "hypervisor/domxml_tpm.h"
+#include "kemarictl/disk/rollback_note.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/scratch.h"
@@ -49,6 +50,9 @@ static const char *format(const struct kmr_ctl_replica_history *history)
         kmr_json_set_u64(restore, "stamps", mark->stamps);
         json_object_set_new(json, "restore", restore);
     }
+    if (history->rollback) {
+        json_object_set(json, "rollback", history->rollback);
+    }
     return kmr_ctl_keep(json_dumps(json, JSON_INDENT(1)), free);
 }
 
@@ -61,6 +65,8 @@ static void parse(const json_t *json, struct kmr_ctl_replica_history *history)
     history->images =
         kmr_ctl_replica_images_read(json_object_get(json, "images"));
     history->alive_ns = kmr_json_u64(json, "alive");
+    history->rollback =
+        kmr_ctl_keep_json(json_incref(json_object_get(json, "rollback")));
     history->restore = (struct kmr_ctl_restore_mark){
         .process = { .pid = (pid_t)kmr_ctl_json_int(restore, "pid"),
                      .start = kmr_json_u64(restore, "start") },
@@ -289,29 +295,38 @@ kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
 
 /* ---- A restore ---- */
 
-static kmr_err set_mark(const char *vm, struct kmr_ctl_restore_mark mark)
+/* Without a history, the images are unknown data in any case. */
+static kmr_err set_mark(struct kmr_ctl_replica_history *history,
+                        struct kmr_ctl_restore_mark mark, json_t *note)
+{
+    history->restore = mark;
+    history->rollback = note;
+    return history->exists ? kmr_ctl_replica_history_save(history) : 0;
+}
+
+kmr_err kmr_ctl_replica_history_begin_restore(const char *vm, bool whole,
+                                              struct kmr_ctl_rollback *rollback)
 {
     KMR_CTL_SCRATCH_SCOPE;
     struct kmr_ctl_replica_history history = {};
-
-    TRY(kmr_ctl_replica_history_lock(vm, RESTORE_TIMEOUT_MS, &history));
-    history.restore = mark;
-    /* Without a history, the images are unknown data in any case. */
-    return history.exists ? kmr_ctl_replica_history_save(&history) : 0;
-}
-
-kmr_err kmr_ctl_replica_history_begin_restore(const char *vm, bool whole)
-{
     struct kmr_ctl_restore_mark mark = { .whole = whole };
     int err = kmr_proc_read(getpid(), &mark.process);
 
     if (err) {
         return kmr_ctl_error_file("read", "/proc/self/stat", err);
     }
-    return set_mark(vm, mark);
+    TRY(kmr_ctl_replica_history_lock(vm, RESTORE_TIMEOUT_MS, &history));
+    rollback->peer = kmr_ctl_rollback_note_peer(&history);
+    return set_mark(&history, mark, NULL);
 }
 
-kmr_err kmr_ctl_replica_history_end_restore(const char *vm)
+kmr_err kmr_ctl_replica_history_end_restore(
+    const char *vm, const struct kmr_ctl_rollback *rollback)
 {
-    return set_mark(vm, (struct kmr_ctl_restore_mark){});
+    KMR_CTL_SCRATCH_SCOPE;
+    struct kmr_ctl_replica_history history = {};
+
+    TRY(kmr_ctl_replica_history_lock(vm, RESTORE_TIMEOUT_MS, &history));
+    return set_mark(&history, (struct kmr_ctl_restore_mark){},
+                    kmr_ctl_rollback_note_new(&history, rollback));
 }

@@ -20,6 +20,13 @@ struct kmr_ctl_restore_mark {
     uint64_t stamps; /* the hash of the images after that process, or 0 */
 };
 
+/* This is what a restore knows about its writes (rollback_note.h). */
+struct kmr_ctl_rollback {
+    uint64_t peer; /* names the replica that was equal before; or 0 */
+    /* This maps each restored disk to its ranges. NULL means any. */
+    GHashTable *written;
+};
+
 /* This is a scratch value (scratch.h). */
 struct kmr_ctl_replica_history {
     const char *vm;
@@ -28,6 +35,7 @@ struct kmr_ctl_replica_history {
     struct kmr_ctl_image *images;
     uint64_t alive_ns; /* the last time at which the replica was open */
     struct kmr_ctl_restore_mark restore;
+    json_t *rollback;  /* the note of rollback_note.h, or NULL */
     const char *saved; /* private */
 };
 
@@ -82,9 +90,11 @@ kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
  * Marks the local replica of `vm` before this process overwrites an image. It
  * cannot boot until kmr_ctl_replica_history_end_restore(). With `whole`, all
  * its data is given up, so that a resync may overwrite what an interruption
- * leaves.
+ * leaves. The first function sets `rollback->peer` for the second.
  */
-kmr_err kmr_ctl_replica_history_begin_restore(const char *vm, bool whole);
-kmr_err kmr_ctl_replica_history_end_restore(const char *vm);
+kmr_err kmr_ctl_replica_history_begin_restore(
+    const char *vm, bool whole, struct kmr_ctl_rollback *rollback);
+kmr_err kmr_ctl_replica_history_end_restore(
+    const char *vm, const struct kmr_ctl_rollback *rollback);
 
 #endif

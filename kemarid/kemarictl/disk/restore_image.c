@@ -491,6 +491,16 @@ kmr_err kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image)
     return 0;
 }
 
+bool kmr_ctl_restore_image_list_writes(
+    const struct kmr_ctl_restore_image *image, GHashTable *written)
+{
+    if (image->rolls_back && image->differences) {
+        g_hash_table_insert(written, (char *)image->target, image->differences);
+        return true;
+    }
+    return image->variables;
+}
+
 void kmr_ctl_restore_image_free(void *data)
 {
     struct kmr_ctl_restore_image *image = data;

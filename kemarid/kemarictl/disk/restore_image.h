@@ -89,6 +89,13 @@ kmr_err kmr_ctl_restore_image_create(const struct kmr_ctl_restore_image *image);
 kmr_err kmr_ctl_restore_image_replace(
     const struct kmr_ctl_restore_image *image);
 
+/*
+ * Adds the disk's target to `written`, with the ranges that the replacement
+ * changes (disk_copy.h). Returns false if it may change any.
+ */
+bool kmr_ctl_restore_image_list_writes(
+    const struct kmr_ctl_restore_image *image, GHashTable *written);
+
 /* Frees an image, and removes its unpacked file if that was not used. */
 void kmr_ctl_restore_image_free(void *image);
 

@@ -9,6 +9,7 @@
 #include "hypervisor/domxml_tpm.h"
 #include "kemarictl/disk/image_size.h"
 #include "kemarictl/disk/lvm.h"
+#include "kemarictl/disk/rollback_note.h"
 #include "kemarictl/helper/definition_cache.h"
 #include "kemarictl/helper/store_steps.h"
 #include "kemarictl/util/fd.h"
@@ -197,6 +198,21 @@ static kmr_err check_acceptable(const struct kmr_ctl_store *store)
     return 0;
 }
 
+/* A rollback's note outlasts force-boot, and is for the first QEMU after it. */
+static void pass_rollback_note(struct kmr_ctl_store *store)
+{
+    json_t *note = g_steal_pointer(&store->history.rollback);
+
+    if (!kmr_ctl_rollback_note_applies(note, store->inspection.found)) {
+        return;
+    }
+    if (!store->request.meta.open) {
+        store->history.rollback = note;
+    } else if (!store->request.meta.outdated) {
+        json_object_set(store->reply, "rollback", note);
+    }
+}
+
 kmr_err kmr_ctl_store_accept_images(struct kmr_ctl_store *store)
 {
     struct kmr_ctl_replica_history *history = &store->history;
@@ -207,6 +223,7 @@ kmr_err kmr_ctl_store_accept_images(struct kmr_ctl_store *store)
     TRY(report_restore(store));
     found = store->inspection.found;
     TRY(check_acceptable(store));
+    pass_rollback_note(store);
     kmr_ctl_replica_images_keep_dropped(&found, history->images);
     history->images = found;
     history->meta = store->request.meta;

@@ -37,6 +37,7 @@
 #include "replica.h"
 #include "resync-map.h"
 #include "shared-images.h"
+#include "write-intent.h"
 
 /*
  * Protected by BQL.  Unplugged disks stay, because requests may still refer to
@@ -292,7 +293,31 @@ KemariDiskInfoList *kemari_replica_query(void)
     return list;
 }
 
-void qmp_x_kemari_assume_in_sync(const char *data_id, Error **errp)
+static bool mark_dirty(const KemariImageRange *range, Error **errp)
+{
+    GRAPH_RDLOCK_GUARD_MAINLOOP();
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariDisk *disk = kemari_disks.disk[i];
+        BlockDriverState *bs = blk_bs(disk->blk);
+
+        while (bdrv_primary_bs(bs)) {
+            bs = bdrv_primary_bs(bs);
+        }
+        if (!strcmp(bs->filename, range->filename) &&
+            range->offset < disk->size &&
+            range->bytes <= disk->size - range->offset) {
+            QEMU_LOCK_GUARD(&kemari_disks.lock);
+            kemari_write_intent_mark(disk, range->offset, range->bytes);
+            return true;
+        }
+    }
+    error_setg(errp, "'%s' is no replicated disk with %" PRIu64 " bytes at "
+               "offset %" PRIu64, range->filename, range->bytes, range->offset);
+    return false;
+}
+
+void qmp_x_kemari_assume_in_sync(const char *data_id, bool has_dirty,
+                                 KemariImageRangeList *dirty, Error **errp)
 {
     QemuUUID uuid;
 
@@ -311,6 +336,11 @@ void qmp_x_kemari_assume_in_sync(const char *data_id, Error **errp)
         return;
     }
     kemari_settings_use_replicated_disks();
+    for (; dirty; dirty = dirty->next) {
+        if (!mark_dirty(dirty->value, errp)) {
+            return;
+        }
+    }
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     kemari_disks.bitmap_data_id = uuid;
 }
