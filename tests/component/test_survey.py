@@ -167,6 +167,14 @@ def test_reservation_key_of_multipath(multipath, settings_file, workdir):
     assert "remove its reservation_key" in check()
 
 
+def test_hung_multipathd_may_have_a_key(multipath, fake_command, settings_file,
+                                        workdir):
+    (workdir / "vm0.xml").write_text(DOMAIN)
+    fake_command("multipathd", "exec sleep 60")
+    assert "multipathd does not answer" in kemarictl(
+        "check", "--disks=reserved", workdir / "vm0.xml", status=1)
+
+
 def test_reserved_disk_needs_its_capability():
     found = json.loads(run("setpriv", "--bounding-set=-sys_rawio",
                            program("kemarictl"), "node-task", "node1",

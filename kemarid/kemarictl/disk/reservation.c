@@ -26,17 +26,31 @@ kmr_err kmr_ctl_reservation_disks(const char *xml, GStrv *ret_disks)
     return 0;
 }
 
-bool kmr_ctl_reservation_has_multipath_key(const char *disk)
+kmr_err kmr_ctl_reservation_check_multipath(const char *disk)
 {
     g_autofree char *device = realpath(disk, NULL), *key = NULL;
     const char *name = device ? strrchr(device, '/') + 1 : "";
 
-    return g_str_has_prefix(name, "dm-") &&
-           QUIETLY(kmr_ctl_program_run(KMR_ARGV("multipathd", "getprkey", "map",
-                                                name),
-                                       NULL, MULTIPATHD_TIMEOUT_MS, &key)) ==
-               0 &&
-           g_str_has_prefix(key, "0x");
+    if (!g_str_has_prefix(name, "dm-")) {
+        return 0;
+    }
+    int err = QUIETLY(
+        kmr_ctl_program_run(KMR_ARGV("multipathd", "getprkey", "map", name),
+                            NULL, MULTIPATHD_TIMEOUT_MS, &key));
+
+    if (err == -ETIMEDOUT) {
+        return kmr_ctl_fail(err,
+                            "multipathd does not answer, and may have a key "
+                            "for %s; see: systemctl status multipathd",
+                            disk);
+    }
+    /* After any other error, no multipathd runs, or it has no such map. */
+    if (err == 0 && g_str_has_prefix(key, "0x")) {
+        return kmr_ctl_fail(-EBUSY,
+                            "multipathd could undo the fencing of %s; %s", disk,
+                            KMR_CTL_RESERVATION_KEY_ADVICE);
+    }
+    return 0;
 }
 
 kmr_err kmr_ctl_reservation_run(const char *action, const char *xml)
@@ -45,11 +59,8 @@ kmr_err kmr_ctl_reservation_run(const char *action, const char *xml)
 
     TRY(kmr_ctl_reservation_disks(xml, &disks));
     for (char **disk = disks; *disk; disk++) {
-        if (strcmp(action, "show") == 0 &&
-            kmr_ctl_reservation_has_multipath_key(*disk)) {
-            return kmr_ctl_fail(-EBUSY,
-                                "multipathd could undo the fencing of %s; %s",
-                                *disk, KMR_CTL_RESERVATION_KEY_ADVICE);
+        if (strcmp(action, "show") == 0) {
+            TRY(kmr_ctl_reservation_check_multipath(*disk));
         }
         if (kmr_ctl_program_run(KMR_ARGV("kemari-reserve", action, *disk), NULL,
                                 RESERVE_TIMEOUT_MS, NULL) != 0) {

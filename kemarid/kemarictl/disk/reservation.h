@@ -14,10 +14,11 @@
 kmr_err kmr_ctl_reservation_disks(const char *xml, GStrv *ret_disks);
 
 /*
- * Returns true if multipathd has a key for `disk`. It would register each path
- * that returns, and could so undo a preemption. This blocks.
+ * Fails with -EBUSY if multipathd has a key for `disk`. It would register each
+ * path that returns, and could so undo a preemption. This blocks, and fails
+ * with -ETIMEDOUT if multipathd does not answer.
  */
-bool kmr_ctl_reservation_has_multipath_key(const char *disk);
+kmr_err kmr_ctl_reservation_check_multipath(const char *disk);
 
 /*
  * Runs the `action` "show" or "release" of kemari-reserve(8) on each writable

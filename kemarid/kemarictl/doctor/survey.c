@@ -175,7 +175,7 @@ static void inspect_reserved(struct kmr_info_survey *survey,
             add_lack(survey, definition->vm, "file",
                      "CAP_SYS_RAWIO in kemarid's unit");
         }
-        if (kmr_ctl_reservation_has_multipath_key(disk)) {
+        if (QUIETLY(kmr_ctl_reservation_check_multipath(disk)) == -EBUSY) {
             add_lack(survey, definition->vm, "multipath", disk);
         }
     }
