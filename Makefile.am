@@ -27,7 +27,8 @@ man_MANS =
 
 EXTRA_DIST = .ci .clang-format .flake8 CHANGELOG.md CONTRIBUTING.md COPYING \
 	README.md SECURITY.md autogen.sh docs kemarid/README.md \
-	mce-monitor/README.md packages.list packaging qemu-patches quickstart
+	kemarid/kemarictl/backup/README.md mce-monitor/README.md \
+	packages.list packaging qemu-patches quickstart
 
 # The page needs npm, so cockpit/build builds it, and not make.
 EXTRA_DIST += cockpit

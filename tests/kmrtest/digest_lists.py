@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Checks a backup's lists of digests, as docs/design/backups.md has them."""
+"""Checks a backup's lists of digests, as backup/README.md has them."""
 
 import hashlib
 import json
