@@ -3,6 +3,7 @@
 
 import json
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 
@@ -370,3 +371,17 @@ def test_doctor_repeats_no_private_text(cluster, settings_file, fake_command):
     settings_file.write_text("[cluster]\n-u ops:s3cret https://a/?room=ops\n")
     report = kemarictl("doctor", "--here", "--output-as=json")
     assert "settings-invalid" in report and "s3cret" not in report
+
+
+# ---- Unfinished operations
+
+@cases("now", stopped=DOWN | replicas("node1"), running={})
+def test_demotion_is_finished_where_the_data_is(cluster, now):
+    """It began on node2, which has lost the guest since."""
+    cluster(pair(**now))
+    record = quote("8\nsite demote\nnode2\n\nkemarictl site demote vm0")
+    run("cibadmin", "--create", "--scope=resources", "--xml-text",
+        "<template id='kemari-operation-vm0' class='ocf' provider='kemari' "
+        f"type='vm' description='{record}'/>")
+    assert "to finish it, on node1: kemarictl site demote" in " ".join(
+        kemarictl("status", "vm0", status=None).split())

@@ -220,8 +220,7 @@ struct kmr_ctl_facts *kmr_ctl_facts_gather(
         *facts->status = kmr_info_status_read(NULL, NULL);
     }
     facts->health = kmr_info_health_read(NULL, NULL);
-    facts->operations =
-        kmr_ctl_keep_json(kmr_ctl_unfinished_list(cluster->config));
+    facts->operations = kmr_ctl_keep_json(kmr_ctl_unfinished_list(cluster));
     add_nodes(facts);
     add_vms(facts);
     return facts;

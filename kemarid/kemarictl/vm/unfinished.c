@@ -12,7 +12,6 @@
 #include "kemarictl/util/format.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/cib_rule.h"
-#include "kemarictl/vm/cluster.h"
 #include "kemarictl/vm/lock.h"
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/vm/task.h"
@@ -220,6 +219,26 @@ struct kmr_ctl_unfinished kmr_ctl_unfinished_on(const xmlNode *config,
     return (struct kmr_ctl_unfinished){};
 }
 
+void kmr_ctl_unfinished_locate(struct kmr_ctl_unfinished *unfinished,
+                               const struct kmr_info_status *status)
+{
+    const struct kmr_info_pair *pair =
+        status ? KMR_INFO_FIND(status->pairs, name, unfinished->vm) : NULL;
+
+    if (unfinished->kind != KMR_CTL_UNFINISHED_DEMOTE || unfinished->running ||
+        !pair) {
+        return;
+    }
+    auto current = pair->replicated_disks.current;
+
+    if (*pair->primary.node) {
+        SET(unfinished->node, "%s", pair->primary.node);
+    } else if (kmr_info_count(current) > 0 &&
+               !kmr_info_contains(current, unfinished->node)) {
+        SET(unfinished->node, "%s", current[0]);
+    }
+}
+
 char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished)
 {
     const char *node = unfinished->node[0] ? unfinished->node : "a host";
@@ -263,8 +282,9 @@ static json_t *to_json(const struct kmr_ctl_unfinished *entry)
                      entry->undo, "text", text);
 }
 
-json_t *kmr_ctl_unfinished_list(const xmlNode *config)
+json_t *kmr_ctl_unfinished_list(const struct kmr_ctl_cluster *cluster)
 {
+    const xmlNode *config = cluster->config;
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster later = {};
     g_autoptr(GHashTable) all = read_all(config);
     g_autoptr(GList) vms =
@@ -283,6 +303,7 @@ json_t *kmr_ctl_unfinished_list(const xmlNode *config)
             entry = kmr_ctl_unfinished_of(later.config, vm->data);
         }
         if (entry.kind) {
+            kmr_ctl_unfinished_locate(&entry, cluster->status);
             json_array_append_new(array, to_json(&entry));
         }
     }

@@ -17,6 +17,7 @@
 
 #include "core/ownership_record.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/vm/cluster.h"
 #include "kemarictl/vm/operands.h"
 
 /* The values are stored. Of two markers, the lower one is finished first. */
@@ -61,10 +62,17 @@ struct kmr_ctl_unfinished kmr_ctl_unfinished_on(const xmlNode *config,
                                                 const char *node);
 
 /*
- * Returns those of all VMs as a new array (docs/interfaces.md), or NULL for
- * NULL. Before it calls one interrupted, it looks at the live CIB again.
+ * Returns those of all VMs as a new array (docs/interfaces.md), or NULL without
+ * a CIB. Before it calls one interrupted, it looks at the live CIB again.
  */
-json_t *kmr_ctl_unfinished_list(const xmlNode *config);
+json_t *kmr_ctl_unfinished_list(const struct kmr_ctl_cluster *cluster);
+
+/*
+ * Sets the node of an interrupted operation that only a host with the VM's data
+ * can finish. That may have changed since its record. `status` may be NULL.
+ */
+void kmr_ctl_unfinished_locate(struct kmr_ctl_unfinished *unfinished,
+                               const struct kmr_info_status *status);
 
 /* Returns what has happened and what to do, as one line to g_free(). */
 char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished);

@@ -143,6 +143,7 @@ kmr_err kmr_ctl_vm_view(struct kmr_ctl_vm *vm,
     vm->resource = kmr_ctl_vm_resource_of(cluster, vm->name);
     vm->has_resource = vm->resource.id[0];
     vm->unfinished = kmr_ctl_unfinished_of(config, vm->name);
+    kmr_ctl_unfinished_locate(&vm->unfinished, cluster->status);
     /* A damaged definition must not prevent a stop, or its own replacement. */
     g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
     QUIETLY(kmr_ctl_definition_get(config, vm->name, &vm->definition));
