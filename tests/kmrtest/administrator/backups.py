@@ -59,15 +59,17 @@ class Backups:
             self.store / path.name if path.parent == old else path: content
             for path, content in self.model.backups.items()}
 
-    def follow(self, step, before, resumes, preview, result):
-        """`resumes` says that the step goes on with an unfinished operation."""
+    def follow(self, step, before, resumes, preview, result, outdated):
+        """`resumes` says that the step goes on with an unfinished operation,
+        and `outdated` that the other site has newer data than this one."""
         now = [path.name for path in self.places.backups()]
         new = [name for name in now if name not in self.names]
         gone = [name for name in self.names if name not in now]
         if gone:
             self._check_pruning(step, now, gone, preview)
         if step.name == "restore":
-            self._follow_restore(step, before, resumes, new, preview, result)
+            self._follow_undo_points(step, before, new, resumes or outdated)
+            self._follow_restore(step, before, resumes, preview, result)
         elif step.kind == "backup --run" and result.status == 0:
             self._check_export(step, result.output)
         if step.name in ("backup", "restore"):
@@ -89,17 +91,20 @@ class Backups:
                 self.model.give_up([ledger for _, ledger in self.model.backups[
                     self.store / name].values()])
 
-    def _follow_restore(self, step, before, resumes, new, preview, result):
-        model, undoes = self.model, step.has("--undo")
+    def _follow_undo_points(self, step, before, new, may_differ):
+        model = self.model
         for name in new:
             content = _content(self.store / name)
             data = dict(content.values())
             # The disks of an unfinished restore can be a mixture.
-            assert model.matching(data) or resumes and data.items() <= (
+            assert model.matching(data) or may_differ and data.items() <= (
                 before.data_on(step.node).items()), (
                 f"wrong undo: {name} has {data}, but must have one of "
                 f"{model.allowed}")
             model.backups[self.store / name] = content
+
+    def _follow_restore(self, step, before, resumes, preview, result):
+        model, undoes = self.model, step.has("--undo")
         shown = re.search(r"backup (\S+) is intact",
                           preview.output if preview else "")
         if shown and undoes:

@@ -159,7 +159,8 @@ class Session:
         if step.name == "recover":
             self.follow_recovery(step, before, result)
         self.observe(result.interrupted)
-        self.backups.follow(step, before, resumes, preview, result)
+        self.backups.follow(step, before, resumes, preview, result,
+                            outdated=self.other_site.is_ahead())
         if removal:
             removal.follow(result)
         if step.kind in effects.QUERIES:
