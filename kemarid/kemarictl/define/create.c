@@ -154,6 +154,7 @@ static struct kmr_ctl_provision provision_of(
         .hosts = kmr_ctl_nodes_hosts(vm->cluster.config, vm->name),
         .source = definition->origin ? definition->origin : vm->node,
         .replicated = definition->storage == KMR_CTL_STORAGE_REPLICATED,
+        .defines = true,
     };
 }
 
@@ -197,11 +198,22 @@ static kmr_err check_hosts(struct kmr_ctl_operation *op,
      * If a trial check then fails, the hosts keep their data, and the replicas
      * keep their histories, which decide which one boots.
      */
-    if (kmr_ctl_records_is_history_of(new->vm, new->domain->uuid)) {
+    bool has_history =
+        kmr_ctl_records_is_history_of(new->vm, new->domain->uuid);
+
+    if (has_history) {
         KMR_CTL_PLAN_AUTO struct kmr_ctl_plan unused = {};
 
         provision.plan = &unused;
         provision.keep_data = QUIETLY(kmr_ctl_provision(&provision)) != 0;
+    }
+    /* Only the origin can choose its images over what the records say. */
+    if ((has_history || op->vm.generation > 0) && provision.replicated &&
+        !provision.keep_data && !is_origin_here(op, new)) {
+        return kmr_ctl_fail(-EREMOTE,
+                            "%s has run in this cluster before; to boot the "
+                            "images on %s, run this command on %s",
+                            new->vm, new->origin, new->origin);
     }
     /* A kind of 0 means that the operation is not recorded. */
     op->record.kind = provision.keep_data ? 0 : KMR_CTL_UNFINISHED_CREATE;

@@ -27,6 +27,7 @@ struct kmr_ctl_provision {
     uint64_t grow_bytes; /* the size to which `disk` will grow, or 0 */
     uint64_t old_bytes;  /* its size before that */
     bool keep_data;      /* An image with data is no error. */
+    bool defines;        /* A host may have a newer replica than `source`. */
     bool only_missing;   /* Existing images are skipped. */
     bool only_online;    /* Offline hosts are skipped. */
     json_t *sizes;       /* of the new images; NULL to measure this node's */

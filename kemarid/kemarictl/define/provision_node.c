@@ -24,6 +24,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/obstacles.h"
+#include "kemarictl/vm/records.h"
 #include "kemarictl/vm/references.h"
 
 #define SCAN_TIMEOUT_MS 5000u
@@ -35,6 +36,7 @@ struct task {
     struct provision_reply *reply;
     const char *node;
     bool is_source;  /* This node has the VM's data. */
+    bool has_run;    /* It has a replica of the UUID that is defined again. */
     json_t *claimed; /* the bytes that the disks so far need, by file system */
 };
 
@@ -257,15 +259,23 @@ static kmr_err require_unused(const struct task *task, const char *path,
             "a replicated disk needs its own image on each host",
             path);
     }
-    if (found->data == KMR_IMAGE_DATA && !task->request->keep_data) {
-        return kmr_ctl_fail(
-            -EEXIST,
-            "%s has data, and is not overwritten; move it aside, "
-            "unless the nodes share it; only if it is newer, first stop the "
-            "guest and copy it from %s to %s",
-            path, task->node, task->request->source_);
+    if (found->data != KMR_IMAGE_DATA || task->request->keep_data) {
+        return 0;
     }
-    return 0;
+    /* The command's node has no history, and would boot its image unasked. */
+    if (task->has_run) {
+        return kmr_ctl_fail(-EEXIST,
+                            "%s is a replica of this VM, and may be the "
+                            "newest; run this command on %s, or give a new VM "
+                            "another <uuid>",
+                            path, task->node);
+    }
+    return kmr_ctl_fail(
+        -EEXIST,
+        "%s has data, and is not overwritten; move it aside, "
+        "unless the nodes share it; only if it is newer, first stop the "
+        "guest and copy it from %s to %s",
+        path, task->node, task->request->source_);
 }
 
 static kmr_err check_device(const struct task *task, const struct image *image,
@@ -378,7 +388,7 @@ static kmr_err provide_disk(const struct task *task,
 static void provide(const char *node, const struct provision_request *request,
                     struct provision_reply *reply)
 {
-    const struct task task = {
+    struct task task = {
         .request = request,
         .reply = reply,
         .node = node,
@@ -391,6 +401,8 @@ static void provide(const char *node, const struct provision_request *request,
         kmr_ctl_obstacles_add(&reply->errors, "%s", kmr_ctl_last_error());
         return;
     }
+    task.has_run = request->defines &&
+                   kmr_ctl_records_is_history_of(domain->vm, domain->uuid);
     kmr_ctl_domain_set_replicated(domain, request->replicated);
     if (request->copies) {
         list_missing(&task, domain);

@@ -134,6 +134,36 @@ def test_kept_stale_replica_does_not_boot(guest):
     assert not leftovers.find(guest.name)
 
 
+def test_host_without_a_history_does_not_replace_the_replicas(guest):
+    """As after a canceled move-disk, whose image the history has described."""
+    create(guest)
+    outdate_origin(guest)
+    guest.kemarictl("node1", "undefine")
+    pair.shell("node1", f"rm $(find /var/lib/kemari -name {guest.name}.replica)")
+    refusal = assert_kemarictl("node1", f"define {guest.xml} --start", 1,
+                               "may be the newest")
+    node = re.search(r"run this command on (\w+)", refusal)[1]
+    assert_kemarictl(node, f"define {guest.xml} --start", 0, "is protected")
+    assert guest.ledger_on(guest.wait_running()) == guest.ledger
+    remove(guest)
+
+
+def test_only_the_origin_boots_a_changed_replica(guest):
+    create(guest)
+    origin = guest.wait_running()
+    guest.kemarictl(origin, "stop")
+    guest.kemarictl(origin, "undefine")
+    guest.qemu_io(origin, "write 32M 4k")
+    standby = next(node for node in pair.others(origin) if pair.shell(
+        node, f"find /var/lib/kemari -name {guest.name}.replica"))
+    for other in pair.others(origin):
+        guest.file(other).unlink()
+    command = f"define {guest.xml} --start --origin={origin}"
+    assert_kemarictl(standby, command, 1, f"run this command on {origin}")
+    assert_kemarictl(origin, command, 0, "is protected")
+    remove(guest)
+
+
 def test_stale_replica_does_not_boot_after_its_name_was_reused(guest):
     create(guest)
     outdate_origin(guest)
