@@ -224,7 +224,7 @@ static void add_users(struct survey_storage_reply *survey,
     json_auto_t *users = json_object();
 
     kmr_ctl_image_users_find(config, domain->dom, files, users);
-    KMR_INFO_EACH(user, kmr_info_read_keys(kmr_ctl_task_pool(), users)) {
+    KMR_INFO_EACH(user, kmr_info_read_keys(kmr_ctl_list_pool(), users)) {
         kmr_ctl_obstacles_add(&survey->errors, "%s", user);
     }
 }

@@ -14,7 +14,7 @@
 #include "common/file.h"
 #include "common/job.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/task.h"
+#include "kemarictl/util/scratch.h"
 
 #define LOOKUP_MS 2000u
 #define LOOKUP_AFTER_HANG_MS 100u

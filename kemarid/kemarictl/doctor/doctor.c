@@ -183,7 +183,7 @@ static void collect_reports(struct kmr_ctl_facts *facts)
     }
     json_object_foreach(json_object_get(reply, "nodes"), name, report) {
         add_report(facts, name,
-                   kmr_info_survey_read(kmr_ctl_task_pool(), report));
+                   kmr_info_survey_read(kmr_ctl_list_pool(), report));
     }
 }
 

@@ -33,7 +33,7 @@ struct kmr_ctl_node_facts *kmr_ctl_facts_node(const struct kmr_ctl_facts *facts,
     node->name = name;
     node->member = member ? *member : kmr_info_member_read(NULL, NULL);
     node->survey =
-        kmr_info_survey_read(kmr_ctl_task_pool(), node->member.responsive
+        kmr_info_survey_read(kmr_ctl_list_pool(), node->member.responsive
                                                       ? node->member.survey
                                                       : NULL);
     node->mon = kmr_ctl_pacemaker_node(facts->cluster, name);

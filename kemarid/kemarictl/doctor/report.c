@@ -315,7 +315,7 @@ static void load_health(struct kmr_ctl_facts *facts)
     json_t *health = kmr_ctl_keep_json(
         kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, &problems));
 
-    facts->health = kmr_info_health_read(kmr_ctl_task_pool(), health);
+    facts->health = kmr_info_health_read(kmr_ctl_list_pool(), health);
     facts->problems = problems ? kmr_ctl_keep(problems, g_free) : NULL;
 }
 

@@ -43,7 +43,7 @@ static void print_node(const struct kmr_info_hardware *node)
 static int print_health(const json_t *reply, const struct kmr_ctl_args *)
 {
     struct kmr_info_health health =
-        kmr_info_health_read(kmr_ctl_task_pool(), reply);
+        kmr_info_health_read(kmr_ctl_list_pool(), reply);
 
     /* kemarid lists its own node first, and the others as they have joined. */
     KMR_INFO_SORT(health.nodes, node);

@@ -334,7 +334,7 @@ static int metrics_main(const struct kmr_ctl_args *)
     json_auto_t *reply =
         kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, NULL);
     struct kmr_info_health health =
-        kmr_info_health_read(kmr_ctl_task_pool(), reply);
+        kmr_info_health_read(kmr_ctl_list_pool(), reply);
 
     print_flag("kemari_up", !err, "Whether kemarid responds on this node.");
     if (err) {

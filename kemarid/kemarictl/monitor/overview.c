@@ -205,7 +205,7 @@ static json_t *collect(struct kmr_ctl_cluster *cluster, unsigned parts)
     }
     struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(cluster);
 
-    facts->health = kmr_info_health_read(kmr_ctl_task_pool(), health);
+    facts->health = kmr_info_health_read(kmr_ctl_list_pool(), health);
 
     struct kmr_info_overview overview = describe(facts, votes);
 
@@ -261,7 +261,7 @@ static json_t *read_published(void)
 
 static void print_text(const json_t *json)
 {
-    GPtrArray *pool = kmr_ctl_task_pool();
+    GPtrArray *pool = kmr_ctl_list_pool();
     struct kmr_info_overview overview = kmr_info_overview_read(pool, json);
     int width = (int)strlen("NODE");
 

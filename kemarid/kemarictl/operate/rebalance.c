@@ -50,7 +50,7 @@ static kmr_err propose(const struct kmr_ctl_standby_places *places,
 
     TRY(kmr_ctl_error_prefix(err, "cannot rebalance: "));
     *ret_proposal =
-        kmr_info_proposal_read(kmr_ctl_task_pool(), kmr_ctl_keep_json(reply));
+        kmr_info_proposal_read(kmr_ctl_list_pool(), kmr_ctl_keep_json(reply));
     KMR_INFO_EACH(move, places->moves) {
         KMR_CTL_APPEND(moves, move);
     }

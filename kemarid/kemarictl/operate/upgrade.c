@@ -245,7 +245,7 @@ static kmr_err explain(const char *vm, const char *fallback)
     QUIETLY(kmr_ctl_client_call(KMR_ARGV("events", vm), KMR_CTL_CLIENT_WAIT_MS,
                                 &events));
     KMR_INFO_EACH(event,
-                  kmr_info_transition_read_list(kmr_ctl_task_pool(), events)) {
+                  kmr_info_transition_read_list(kmr_ctl_list_pool(), events)) {
         if (g_str_equal(event->reason_code, "standby-stopped")) {
             cause = NULL;
         } else if (!cause && g_str_equal(event->to, "DEGRADED") &&

@@ -87,3 +87,9 @@ xmlNode **kmr_ctl_xml_all(const xmlNode *node, const char *format, ...)
     va_end(args);
     return kmr_ctl_keep(kmr_xml_find_all(node, path), g_free);
 }
+
+GPtrArray *kmr_ctl_list_pool(void)
+{
+    return kmr_ctl_keep(g_ptr_array_new_with_free_func(g_free),
+                        (GDestroyNotify)g_ptr_array_unref);
+}

@@ -13,6 +13,8 @@
 #include <jansson.h>
 #include <libxml/tree.h>
 
+#include "common/info.h"
+
 /* Hands `block` over, to be freed by `destroy`. Returns `block`. */
 void *kmr_ctl_keep(void *block, GDestroyNotify destroy);
 
@@ -52,5 +54,14 @@ xmlNode **kmr_ctl_xml_all(const xmlNode *node, const char *format, ...)
 /* Only KMR_CTL_SCRATCH_SCOPE uses these. */
 guint kmr_ctl_scratch_mark(void);
 void kmr_ctl_scratch_release(const guint *mark);
+
+/* Returns a scratch pool, for KMR_INFO_APPEND(). */
+GPtrArray *kmr_ctl_list_pool(void);
+
+/* Appends `item` to a scratch list, or a copy of the struct `object`. */
+#define KMR_CTL_APPEND(list, item) \
+    KMR_INFO_APPEND(kmr_ctl_list_pool(), list, item)
+#define KMR_CTL_APPEND_COPY(list, object) \
+    KMR_INFO_APPEND_COPY(kmr_ctl_list_pool(), list, object)
 
 #endif

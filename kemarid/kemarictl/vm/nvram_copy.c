@@ -47,7 +47,7 @@ static kmr_err load(const char *vm, struct copy *ret_copy)
     json_t *json = kmr_ctl_keep_json(json_load_file(path, 0, NULL));
 
     TRY(kmr_ctl_format_check_json(path, json, FORMAT_VERSION));
-    *ret_copy = copy_read(kmr_ctl_task_pool(), json);
+    *ret_copy = copy_read(kmr_ctl_list_pool(), json);
     return 0;
 }
 

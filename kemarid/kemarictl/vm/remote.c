@@ -80,7 +80,7 @@ KMR_CTL_TASK(virsh, VIRSH_REQUEST, VIRSH_REPLY, .name = "virsh", .stops = true,
 
 static bool stops_guest(const json_t *request)
 {
-    const char **args = virsh_request_read(kmr_ctl_task_pool(), request).args;
+    const char **args = virsh_request_read(kmr_ctl_list_pool(), request).args;
 
     return args && args[0] && kmr_ctl_program_virsh_stops(args[0]);
 }

@@ -44,12 +44,6 @@ const char *kmr_ctl_task_node(void)
     return this_node;
 }
 
-GPtrArray *kmr_ctl_task_pool(void)
-{
-    return kmr_ctl_keep(g_ptr_array_new_with_free_func(g_free),
-                        (GDestroyNotify)g_ptr_array_unref);
-}
-
 /* ---- The node that runs a task ---- */
 
 /*
@@ -297,7 +291,7 @@ kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
     }
     TRY(send_task(task, nodes, request, &results));
     if (online) {
-        nodes = kmr_info_read_keys(kmr_ctl_task_pool(), results);
+        nodes = kmr_info_read_keys(kmr_ctl_list_pool(), results);
     }
 
     struct kmr_ctl_task_answer **answers = NULL;

@@ -80,15 +80,6 @@ const char *kmr_ctl_task_blame(const char *node, const char *error);
 /* Returns the name of the node on which this task runs. */
 const char *kmr_ctl_task_node(void);
 
-/* Returns a scratch pool, for KMR_INFO_APPEND(). */
-GPtrArray *kmr_ctl_task_pool(void);
-
-/* Appends `item` to a scratch list, or a copy of the struct `object`. */
-#define KMR_CTL_APPEND(list, item) \
-    KMR_INFO_APPEND(kmr_ctl_task_pool(), list, item)
-#define KMR_CTL_APPEND_COPY(list, object) \
-    KMR_INFO_APPEND_COPY(kmr_ctl_task_pool(), list, object)
-
 /* Returns the task with this name, or NULL. */
 const struct kmr_ctl_task *kmr_ctl_task_find(const char *name);
 
@@ -147,7 +138,7 @@ kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
     static kmr_err id##_serve(const json_t *json, json_t **ret_reply) \
     {                                                                 \
         struct id##_request request =                                 \
-            id##_request_read(kmr_ctl_task_pool(), json);             \
+            id##_request_read(kmr_ctl_list_pool(), json);             \
         struct id##_reply reply = { 0 };                              \
                                                                       \
         TRY(id##_run(&request, &reply));                              \
@@ -170,7 +161,7 @@ kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
         TRY(kmr_ctl_task_call(&kmr_ctl_##id##_task, node,                      \
                               id##_request_write(request), &reply));           \
         if (ret_reply) {                                                       \
-            *ret_reply = id##_reply_read(kmr_ctl_task_pool(), reply);          \
+            *ret_reply = id##_reply_read(kmr_ctl_list_pool(), reply);          \
         }                                                                      \
         return 0;                                                              \
     }                                                                          \
@@ -190,7 +181,7 @@ kmr_err kmr_ctl_task_call_many(const struct kmr_ctl_task *task,
                 each->err,                                                     \
                 each->error,                                                   \
                 each->offline,                                                 \
-                id##_reply_read(kmr_ctl_task_pool(), each->reply),             \
+                id##_reply_read(kmr_ctl_list_pool(), each->reply),             \
             };                                                                 \
                                                                                \
             KMR_CTL_APPEND_COPY(answers, answer);                              \
