@@ -12,9 +12,12 @@
 
 #define MISMATCHES KMR_LOCALSTATEDIR "/lib/kemari/%s.mismatches"
 #define REGION_BYTES (4u << 20) /* the unit of a resync */
-/* The note must fit into the reply of `kemarictl replica`. */
+/*
+ * kemarid writes the ranges to QEMU's monitor in one call, so they must fit
+ * into a socket's buffer, which has 208 KiB by default.
+ */
 #define RANGES_MAX 1024u /* of one disk */
-#define NOTE_MAX_BYTES (512u << 10)
+#define NOTE_MAX_BYTES (128u << 10)
 
 /* The UEFI variables travel with the guest's memory. */
 static bool is_resynced(const struct kmr_ctl_image *image)
