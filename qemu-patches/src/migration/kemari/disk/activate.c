@@ -253,8 +253,12 @@ void kemari_activate_images(KemariActivateDoneFunc *done)
 
         if (rbd && qemu_rbd_fence_identity(rbd)) {
             add_fence_probe(blk, rbd);
-        } else if (kemari_blk_needs_write_through(blk)) {
-            /* The disk is on a file or a qcow2 image. */
+        } else if (kemari_blk_needs_write_through(blk) &&
+                   (blk_bs(blk)->open_flags & BDRV_O_INACTIVE)) {
+            /*
+             * The disk is on a file or a qcow2 image.  A replica is active
+             * already, and adding its probe would wait for each mirrored read.
+             */
             add_probe(blk);
         }
     }
