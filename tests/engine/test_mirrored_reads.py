@@ -6,11 +6,10 @@ takeover has that data too.
 """
 
 import os
-import shutil
 
 import pytest
 
-from kmrtest.engine import link, tls
+from kmrtest.engine import image, link, tls
 from kmrtest.engine.faulty_disk import FAIL, HANG, ScriptedDisk
 from kmrtest.engine.machine import assert_same_memory
 from kmrtest.engine.qtest import poll
@@ -30,10 +29,11 @@ ON_READ = "[ $1 != pread ] || "
 class SlowVm(Vm):
     """Has equal replicas with random data, and a slow link."""
 
-    def __init__(self, qemu, device="", memory_mib=16, size=DISK):
-        a, self.other = two_nodes(qemu, size)
+    def __init__(self, qemu, device="", memory_mib=16, size=DISK, fmt="raw"):
+        a, self.other = two_nodes(qemu, size, fmt)
         fill(a, 0, size)
-        shutil.copyfile(a.path, self.other.path)
+        image.run("qemu-img", "convert", "-f", "raw", "-O", fmt, a.path,
+                  self.other.path)
         for node in a, self.other:
             node.device, node.memory_mib = device, memory_mib
         super().__init__(a)
@@ -198,12 +198,15 @@ def test_replica_that_hangs_costs_only_bandwidth(vm, standby_disk):
     assert vm.read([(IN, 10 * MIB, MIB)]) < MIB // 10
 
 
-def test_takeover_needs_no_hung_read(vm, standby_disk):
-    vm.pair()
-    standby_disk.set_rule(ON_READ + HANG)
-    vm.read()
-    vm.fail_over()
-    vm.assert_read(vm.primary, READS)
+@pytest.mark.parametrize("fmt", ["raw", "qcow2"])
+def test_takeover_needs_no_hung_read(qemu, fmt):
+    vm = SlowVm(qemu, fmt=fmt)
+    with ScriptedDisk.attach(vm.other) as standby_disk:
+        vm.pair()
+        standby_disk.set_rule(ON_READ + HANG)
+        vm.read()
+        vm.fail_over()
+        vm.assert_read(vm.primary, READS)
 
 
 def test_takeover_repeats_a_waiting_read(vm, standby_disk):
