@@ -139,7 +139,8 @@ def test_host_without_a_history_does_not_replace_the_replicas(guest):
     create(guest)
     outdate_origin(guest)
     guest.kemarictl("node1", "undefine")
-    pair.shell("node1", f"rm $(find /var/lib/kemari -name {guest.name}.replica)")
+    pair.shell("node1",
+               f"rm $(find /var/lib/kemari -name {guest.name}.replica)")
     refusal = assert_kemarictl("node1", f"define {guest.xml} --start", 1,
                                "may be the newest")
     node = re.search(r"run this command on (\w+)", refusal)[1]
