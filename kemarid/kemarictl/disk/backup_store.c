@@ -277,15 +277,15 @@ kmr_err kmr_ctl_backup_store_begin(const char *store, char **ret_path)
     g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
     g_autofree char *path = NULL;
     unsigned count = g_strv_length(names);
-    time_t now = time(NULL);
+    time_t began = time(NULL), named = began;
     struct tm tm = { 0 };
     char name[32];
 
     /* The names must stay in order, even if the nodes' clocks differ. */
     if (count > 0 && strptime(names[count - 1], TIME_FORMAT, &tm)) {
-        now = MAX(now, timegm(&tm) + 1);
+        named = MAX(began, timegm(&tm) + 1);
     }
-    strftime(name, sizeof(name), TIME_FORMAT, gmtime_r(&now, &tm));
+    strftime(name, sizeof(name), TIME_FORMAT, gmtime_r(&named, &tm));
     /* A partitioned node may still write to its own incomplete backup. */
     path = g_strdup_printf("%s/%s-%08x" PARTIAL, store, name, g_random_int());
     TRY(check_all_formats(store, names));
@@ -294,7 +294,7 @@ kmr_err kmr_ctl_backup_store_begin(const char *store, char **ret_path)
     TRY(kmr_ctl_root_dir_make(path));
     TRY(kmr_ctl_backup_sums_write_format(path));
     TRY(kmr_ctl_root_dir_write(path, BEGAN,
-                               kmr_ctl_text("%lld\n", (long long)now)));
+                               kmr_ctl_text("%lld\n", (long long)began)));
     *ret_path = g_steal_pointer(&path);
     return 0;
 }

@@ -93,6 +93,15 @@ def test_first_backup_of_a_day_finds_bit_rot(guest):
         assert last.name.endswith(kind), age_s
 
 
+def test_name_from_a_fast_clock_dates_no_later_backup(guest):
+    guest.deploy()
+    first, _ = back_up(guest)
+    first.rename(first.with_name("20990101T000000Z-full"))
+    second, _ = back_up(guest)
+    assert second.name.startswith("20990101T000001Z")
+    assert int((second / "began").read_text()) <= time.time()
+
+
 def test_rotten_chain_of_today_displaces_no_good_one(guest):
     guest.deploy()
     good, _ = back_up(guest)
