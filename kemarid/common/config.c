@@ -405,13 +405,19 @@ int kmr_config_read(const char *path, struct kmr_config *config,
     return err;
 }
 
+uint32_t kmr_config_shadows_mib(const struct kmr_vm_config *vm,
+                                uint32_t memory_mib)
+{
+    return CLAMP(memory_mib / MEMORY_PER_SHADOWS, SHADOWS_MIN_MIB,
+                 vm->staging_mib * SHADOWS_MAX_STAGINGS);
+}
+
 /* A standby has no shadows, but needs the room for them after a takeover. */
 uint32_t kmr_config_engine_mib(const struct kmr_vm_config *vm,
                                uint32_t memory_mib)
 {
-    return vm->staging_mib + CLAMP(memory_mib / MEMORY_PER_SHADOWS,
-                                   SHADOWS_MIN_MIB,
-                                   vm->staging_mib * SHADOWS_MAX_STAGINGS);
+    return vm->staging_mib + KMR_CONFIG_DICTIONARY_MIB +
+           kmr_config_shadows_mib(vm, memory_mib);
 }
 
 bool kmr_config_compresses(const struct kmr_vm_config *vm, uint32_t link_mbit)

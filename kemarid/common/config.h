@@ -176,6 +176,13 @@ int kmr_config_read(const char *path, struct kmr_config *config,
 int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
                      char *ret_error, size_t size);
 
+/* The engine's dictionary, its index and the buffers of mirrored reads */
+#define KMR_CONFIG_DICTIONARY_MIB 64u
+
+/* Returns the size of the primary's shadows for a guest of `memory_mib`. */
+uint32_t kmr_config_shadows_mib(const struct kmr_vm_config *vm,
+                                uint32_t memory_mib);
+
 /* Returns the MiB that the engine needs beside a guest of `memory_mib`. */
 uint32_t kmr_config_engine_mib(const struct kmr_vm_config *vm,
                                uint32_t memory_mib);

@@ -100,6 +100,29 @@ static void test_pages_without_a_shadow_are_sent_whole(void **state)
     assert_true(predict(setup, sample).bytes_per_s.likely > 30 * shadowed);
 }
 
+static void test_bulk_input_crosses_at_most_once(void **state)
+{
+    const double rate = 100 * MIB;
+    struct kmr_ctl_cost_setup shared = server;
+    struct kmr_ctl_cost_sample upload = rewriting(0, 0, 1), scan = upload;
+
+    (void)state;
+    upload.received_bytes_per_s = rate;
+    upload.fresh_bytes_per_s = 3 * rate;
+    upload.fresh_pages_per_s = 3 * rate / 4096;
+    assert_in_range(predict(server, upload).bytes_per_s.likely, rate,
+                    1.4 * rate);
+
+    scan.read_bytes_per_s = scan.fresh_bytes_per_s = rate;
+    scan.fresh_pages_per_s = rate / 4096;
+    scan.reads_per_s = rate / MIB;
+    assert_true(predict(server, scan).bytes_per_s.likely < 0.15 * rate);
+    shared.replicated = false;
+    assert_true(predict(shared, scan).bytes_per_s.likely > 0.8 * rate);
+    scan.reads_per_s = rate / 4096;
+    assert_true(predict(server, scan).bytes_per_s.likely > 0.8 * rate);
+}
+
 static void test_one_client_suffers_and_many_do_not(void **state)
 {
     struct kmr_ctl_cost one = predict(server, serving(1, 8000));
@@ -242,6 +265,7 @@ int main(void)
         cmocka_unit_test(test_idle_guest),
         cmocka_unit_test(test_changed_words_count_and_not_pages),
         cmocka_unit_test(test_pages_without_a_shadow_are_sent_whole),
+        cmocka_unit_test(test_bulk_input_crosses_at_most_once),
         cmocka_unit_test(test_one_client_suffers_and_many_do_not),
         cmocka_unit_test(test_distance_and_period_add_latency),
         cmocka_unit_test(test_busy_host_raises_the_costs),

@@ -38,6 +38,8 @@ static void test_change_has_the_size_of_the_engine(void **state)
     memset(after, 1, PAGE);
     assert_int_equal(kmr_ctl_ram_sample_change_bytes(before, after),
                      8 + 8 + 128 + PAGE);
+    /* That page is zeroed again. */
+    assert_int_equal(kmr_ctl_ram_sample_change_bytes(after, before), 8 + 8);
 }
 
 static int stopping;

@@ -30,6 +30,17 @@
 /* The stream carries larger packets only at this rate (filter-kemari.c). */
 #define SMALL_PACKET_BYTES 1280
 #define BULK_BYTES_PER_S 1e6
+/* The standby repeats reads of at least this size (mirror.c). */
+#define MIRRORED_MIN_BYTES 32768
+
+/*
+ * Each byte of bulk input changes about `CHANGED` bytes of memory, of which the
+ * dictionary leaves `SENT` for the link. These are from tests/bench/link.py.
+ */
+#define RECEIVED_CHANGED 3
+#define RECEIVED_SENT 1.3
+#define READ_CHANGED 1.2
+#define READ_SENT 0.1
 
 /*
  * These are the costs of a checkpoint. Those for KVM are the assumptions of
@@ -124,7 +135,8 @@ struct guest {
 };
 
 struct checkpoint {
-    double bytes;
+    double staged_bytes;
+    double bytes; /* on the link */
     double freeze_s;
     double taken_s; /* from the running vCPUs, mostly by write faults */
     double send_s;  /* for which it occupies the link */
@@ -176,6 +188,24 @@ static double stream_bytes(const struct guest *guest, double epoch_s)
            packets * epoch_s;
 }
 
+/*
+ * Returns how much of the changed memory the standby's dictionary has. The
+ * samples cannot show that, so it follows from the guest's input.
+ */
+static double known_bytes(const struct guest *guest, double epoch_s)
+{
+    const struct kmr_ctl_cost_sample *sample = guest->sample;
+    bool mirrored =
+        guest->setup->replicated &&
+        sample->read_bytes_per_s >= sample->reads_per_s * MIRRORED_MIN_BYTES;
+    double read = mirrored ? sample->read_bytes_per_s * epoch_s : 0;
+    double received = sample->received_bytes_per_s * epoch_s;
+    double changed = fmin(memory_bytes(guest, epoch_s),
+                          received * RECEIVED_CHANGED + read * READ_CHANGED);
+
+    return fmax(changed - received * RECEIVED_SENT - read * READ_SENT, 0);
+}
+
 /* Returns how long the standby flushes, if its disk is like this host's. */
 static double flush_wait_s(const struct guest *guest, double epoch_s)
 {
@@ -196,13 +226,15 @@ static struct checkpoint checkpoint_of(const struct guest *guest,
     double dirty =
         value_at(&guest->pages, hot_s) + sample->fresh_pages_per_s * hot_s;
     double factor = guest->factor, stretch = fmax(sample->stretch, 1);
-    double bytes = factor * stream_bytes(guest, epoch_s);
+    double staged = factor * stream_bytes(guest, epoch_s);
+    double bytes = staged - factor * known_bytes(guest, epoch_s);
     /* The vCPUs' threads compare the pages, once they have got a core. */
     double compare_s =
-        stretch * (factor * dirty * EXAMINE_S + bytes / CAPTURE_BYTES_PER_S) /
+        stretch * (factor * dirty * EXAMINE_S + staged / CAPTURE_BYTES_PER_S) /
         setup->vcpus;
     double encrypt_s = stretch * bytes / STREAM_BYTES_PER_S;
     struct checkpoint checkpoint = {
+        .staged_bytes = staged,
         .bytes = bytes,
         /* A host without an idle core takes the stream's time from the VM. */
         .taken_s = factor * stretch * dirty / HOT_EPOCHS * FAULT_S +
@@ -286,8 +318,8 @@ static struct cycle next_cycle(const struct guest *guest, struct cycle last)
         last.speed *
         (sample->bursts_per_s + (setup->replicated ? 0 : sample->writes_per_s));
     /* Without output, the buffer (`full_s`) or the timer asks for one. */
-    double full_s =
-        last.epoch_s * setup->staging_bytes / STAGING_TRIGGER / each.bytes;
+    double full_s = last.epoch_s * setup->staging_bytes / STAGING_TRIGGER /
+                    each.staged_bytes;
     double quiet_s = fmin(full_s / last.speed, setup->interval_s + each.trip_s);
     /* The outputs are taken to be a Poisson process. */
     double output_s = least_s + exp(-outputs * least_s) / fmax(outputs, TINY);
@@ -418,16 +450,17 @@ static void add_memory(const struct kmr_ctl_cost_setup *setup,
                        const struct kmr_ctl_cost_sample *mean,
                        struct kmr_ctl_cost *cost)
 {
-    double engine = setup->staging_bytes + setup->shadow_bytes;
+    double buffers = setup->staging_bytes + setup->dictionary_bytes;
+    double engine = buffers + setup->shadow_bytes;
     double most = setup->memory_bytes + engine;
 
     cost->primary_bytes =
         (struct kmr_ctl_cost_range){ mean->resident_bytes,
                                      mean->resident_bytes + engine, most };
     /* A standby needs the shadows only after a takeover. */
-    cost->standby_bytes = (struct kmr_ctl_cost_range){
-        mean->resident_bytes, setup->memory_bytes + setup->staging_bytes, most
-    };
+    cost->standby_bytes =
+        (struct kmr_ctl_cost_range){ mean->resident_bytes,
+                                     setup->memory_bytes + buffers, most };
 }
 
 /*

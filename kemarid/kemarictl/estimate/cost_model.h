@@ -47,6 +47,8 @@ struct kmr_ctl_cost_point {
     X(packets_per_s)             \
     X(sent_bytes_per_s)          \
     X(received_bytes_per_s)      \
+    X(reads_per_s)               \
+    X(read_bytes_per_s)          \
     X(writes_per_s)              \
     X(written_bytes_per_s)       \
     X(write_load)                \
@@ -70,7 +72,7 @@ struct kmr_ctl_cost_sample {
 struct kmr_ctl_cost_setup {
     bool kvm, replicated;
     double vcpus, memory_bytes, disk_bytes;
-    double staging_bytes, shadow_bytes;
+    double staging_bytes, shadow_bytes, dictionary_bytes;
     double interval_s; /* between the checkpoints of a guest without output */
     double period_s;   /* a fixed time between all of them, or 0 */
     double in_flight;  /* how many may be unacknowledged */

@@ -95,6 +95,8 @@ static void add_rates(const struct counters both[2],
         sample->received_bytes_per_s += rate_of(both, "net", i, "rx.bytes");
     }
     for (unsigned i = 0; i < count_of(both, "block.count"); i++) {
+        sample->reads_per_s += rate_of(both, "block", i, "rd.reqs");
+        sample->read_bytes_per_s += rate_of(both, "block", i, "rd.bytes");
         sample->writes_per_s += rate_of(both, "block", i, "wr.reqs");
         sample->written_bytes_per_s += rate_of(both, "block", i, "wr.bytes");
         sample->write_load += rate_of(both, "block", i, "wr.times") / NS_PER_S;

@@ -83,6 +83,7 @@ struct sampler {
 
 size_t kmr_ctl_ram_sample_change_bytes(const void *before, const void *after)
 {
+    static const char zeroes[PAGE];
     const char *old = before, *new = after;
     size_t bytes = 0;
 
@@ -97,7 +98,10 @@ size_t kmr_ctl_ram_sample_change_bytes(const void *before, const void *after)
             }
         }
     }
-    return bytes ? CHANGE_HEADER_BYTES + bytes : 0;
+    if (bytes == 0) {
+        return 0;
+    }
+    return CHANGE_HEADER_BYTES + (memcmp(new, zeroes, PAGE) == 0 ? 0 : bytes);
 }
 
 /* ---- Choosing the pages ---- */

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.lab(
     why="no false alarm may move the standby",
     token_ms=cluster.RELAXED_TIMEOUTS["token_ms"],
     settings=cluster.RELAXED_TIMEOUTS["settings"] + "kept_memory_ms = 600000\n"
-    "[node]\nvm_memory_mib = 420\n")  # vm0 and its buffers need 416 MiB.
+    "[node]\nvm_memory_mib = 484\n")  # vm0 and its buffers need 480 MiB.
 
 
 @pytest.fixture
