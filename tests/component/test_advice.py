@@ -385,3 +385,5 @@ def test_demotion_is_finished_where_the_data_is(cluster, now):
         f"type='vm' description='{record}'/>")
     assert "to finish it, on node1: kemarictl site demote" in " ".join(
         kemarictl("status", "vm0", status=None).split())
+    assert "to finish it, on node1" in kemarictl("drain", "node1", "--dry-run",
+                                                 status=1)

@@ -2,6 +2,7 @@
 """Follows the refusals and the advice on a mock cluster in disorder."""
 
 import json
+import shutil
 import subprocess
 
 import pytest
@@ -110,10 +111,39 @@ def test_operation_is_finished_only_where_that_works(cluster):
     assert advice() == "kemarictl grow vm0 vda 2M"
     CIB.write_text(CIB.read_text().replace("%0Anode1%0A", "%0Anode3%0A"))
     cluster.enter_node3_off()
-    assert advice().startswith("node3 is offline") and "cancel" in advice()
+    assert advice() == "kemarictl grow vm0 vda 2M"
+    kemarictl("grow", "vm0", "vda", "2M", "--dry-run")
     cluster.reset("unfinished", "no-quorum")
     assert "no quorum" in refusal("grow", "vm0", "vda", "2M", "--dry-run")
     assert advice().startswith("this node has no quorum")
+
+
+def interrupt_attach(cluster, fake_command):
+    """Kills the command at its first step, so that it leaves its record."""
+    cluster.reset()
+    real = shutil.which("cibadmin")
+    fake_command("cibadmin", f"""[ "$1" = --patch ] &&
+        grep -q kemari-operation {CIB} && mkdir {WORK}/killed &&
+        kill -9 $PPID ||
+        exec {real} "$@" """)
+    run("sh", "-c", "kemarictl attach vm0 disk.xml; :", cwd=WORK)
+    assert "attach" in condition("operation-unfinished")["command"]
+
+
+def test_finishing_needs_the_hosts_that_the_command_needs(cluster,
+                                                          fake_command):
+    interrupt_attach(cluster, fake_command)
+    cluster.enter_node3_off()
+    assert "offline" in refusal("attach", "vm0", WORK / "disk.xml")
+    found = condition("operation-unfinished")
+    assert not found["command"] and "node3 is offline" in found["action"]
+
+
+def test_attach_is_not_finished_after_a_move(cluster, fake_command):
+    interrupt_attach(cluster, fake_command)
+    cluster.kemarid.pairs["vm0"] = {"primary": {"node": "node2"}}
+    found = condition("operation-unfinished")
+    assert not found["command"] and "moved to node2" in found["action"]
 
 
 def test_protect_is_not_advised_for_a_disabled_resource(cluster):

@@ -217,6 +217,7 @@ static kmr_err check_hosts(struct kmr_ctl_operation *op,
     }
     /* A kind of 0 means that the operation is not recorded. */
     op->record.kind = provision.keep_data ? 0 : KMR_CTL_UNFINISHED_CREATE;
+    KMR_CTL_OPERAND_SET(&op->record, all_hosts, "true");
     provision.plan = &op->plan;
     return kmr_ctl_provision(&provision);
 }

@@ -14,6 +14,7 @@
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/schedule.h"
 #include "kemarictl/vm/unfinished.h"
 
@@ -261,6 +262,21 @@ static const char *doubt_provision(const struct kmr_ctl_facts *,
 
 /* ---- The operations ---- */
 
+/* Returns true if `unfinished` can be finished only while `node` is online. */
+static bool finish_needs(const struct kmr_ctl_facts *facts,
+                         const struct kmr_ctl_unfinished *unfinished,
+                         const char *node)
+{
+    if (g_str_equal(node, kmr_ctl_unfinished_node(unfinished)) ||
+        unfinished->kind &
+            (KMR_CTL_UNFINISHED_REMOVE | KMR_CTL_UNFINISHED_RENAME)) {
+        return true;
+    }
+    return unfinished->operands.all_hosts[0] &&
+           kmr_info_contains(kmr_ctl_nodes_hosts(facts->config, unfinished->vm),
+                             node);
+}
+
 /*
  * Objects if an interrupted operation cannot be finished now. `operand` is the
  * operation's own advice. It follows the objection, because it may name a way
@@ -271,9 +287,9 @@ static const char *doubt_finish(const struct kmr_ctl_facts *facts,
                                 struct kmr_ctl_plan *)
 {
     const struct kmr_info_status *status = facts->status;
-    auto unfinished = kmr_ctl_unfinished_of(facts->config, proposal->vm->name);
-    bool needs_all_nodes = unfinished.kind & (KMR_CTL_UNFINISHED_REMOVE |
-                                              KMR_CTL_UNFINISHED_RENAME);
+    const char *primary = proposal->vm->pair->primary.node;
+    auto unfinished =
+        kmr_ctl_unfinished_of(facts->config, status, proposal->vm->name);
 
     if (!status->present || !*unfinished.finish) {
         return NULL;
@@ -282,7 +298,7 @@ static const char *doubt_finish(const struct kmr_ctl_facts *facts,
         return NO_QUORUM;
     }
     KMR_INFO_EACH(node, facts->nodes) {
-        if ((needs_all_nodes || g_str_equal(node->name, proposal->at)) &&
+        if (finish_needs(facts, &unfinished, node->name) &&
             !kmr_info_contains(status->nodes, node->name)) {
             return kmr_ctl_text("%s is offline, so first start it; %s",
                                 node->name, proposal->operand);
@@ -290,9 +306,16 @@ static const char *doubt_finish(const struct kmr_ctl_facts *facts,
     }
     auto command = kmr_ctl_command_find(unfinished.command);
 
-    if (command && (command->needs & KMR_CTL_NEEDS_GUEST) &&
-        !*proposal->vm->pair->primary.node) {
+    if (command && (command->needs & KMR_CTL_NEEDS_GUEST) && !*primary) {
         return kmr_ctl_text(NO_GUEST "; %s", proposal->operand);
+    }
+    /* Only the node on which it began has the new disk's data (attach.c). */
+    if (g_str_equal(unfinished.command, "attach") &&
+        unfinished.operands.all_hosts[0] &&
+        !g_str_equal(unfinished.node, primary)) {
+        return kmr_ctl_text("the guest has moved to %s, so give it up unless "
+                            "the guest has the device; %s",
+                            primary, proposal->operand);
     }
     return NULL;
 }
@@ -309,7 +332,7 @@ static const char *doubt_runner(const struct kmr_ctl_facts *facts,
         return NO_QUORUM;
     }
     if (command->lock == KMR_CTL_LOCK_VM && vm->operation) {
-        auto unfinished = kmr_ctl_unfinished_of(facts->config, vm->name);
+        auto unfinished = kmr_ctl_unfinished_of(facts->config, NULL, vm->name);
 
         /* Some commands finish an interrupted operation, or tolerate it. */
         if (unfinished.running ||

@@ -156,7 +156,7 @@ static void compare(const xmlNode *config, const struct kmr_ctl_domain *live,
     g_autofree char *pending = kmr_ctl_pending_edit_find(config, guest->name);
 
     /* An operation changes the guest and its definition one after the other. */
-    if (kmr_ctl_unfinished_of(config, guest->name).kind != 0) {
+    if (kmr_ctl_unfinished_kind_of(config, guest->name) != 0) {
         return;
     }
     /* The resource's `config` file may be on storage that hangs. */

@@ -127,6 +127,8 @@ kmr_err kmr_ctl_device_change_provision(
 
     if (!apply) {
         puts("Checking all hosts");
+        KMR_CTL_OPERAND_SET(&change->op->record, all_hosts,
+                            provision.only_online ? NULL : "true");
     }
     provision.xml = kmr_ctl_device_change_definition(change).xml;
     provision.apply = apply;

@@ -67,8 +67,7 @@ static const char *find_obstacle(const struct kmr_ctl_cluster *cluster,
 kmr_err kmr_ctl_drain_check(const struct kmr_ctl_cluster *cluster,
                             const char *node)
 {
-    struct kmr_ctl_unfinished unfinished =
-        kmr_ctl_unfinished_on(cluster->config, node);
+    struct kmr_ctl_unfinished unfinished = kmr_ctl_unfinished_on(cluster, node);
     const char *lines = "";
 
     /* An unfinished operation may have to boot its VM on `node`. */

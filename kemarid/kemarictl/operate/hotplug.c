@@ -90,7 +90,8 @@ char *kmr_ctl_hotplug_unfilled(const xmlNode *config, const char *vm,
                                const char *node)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    struct kmr_ctl_unfinished unfinished = kmr_ctl_unfinished_of(config, vm);
+    struct kmr_ctl_unfinished unfinished =
+        kmr_ctl_unfinished_of(config, NULL, vm);
     const char *name = doubtful_device(&unfinished, node);
 
     if (!name ||

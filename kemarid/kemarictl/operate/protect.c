@@ -22,7 +22,7 @@
 
 static bool was_interrupted(const struct kmr_ctl_vm *vm)
 {
-    return kmr_ctl_unfinished_of(vm->cluster.config, vm->name).kind ==
+    return kmr_ctl_unfinished_kind_of(vm->cluster.config, vm->name) ==
            KMR_CTL_UNFINISHED_PROTECT;
 }
 

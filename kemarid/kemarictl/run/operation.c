@@ -212,7 +212,8 @@ static kmr_err end_failed(struct kmr_ctl_operation *op, int err)
 
     if (QUIETLY(kmr_ctl_cluster_load(&op->vm.cluster, KMR_CTL_CLUSTER_CIB)) ==
         0) {
-        left = kmr_ctl_unfinished_of(op->vm.cluster.config, op->vm.name);
+        left = kmr_ctl_unfinished_of(op->vm.cluster.config,
+                                     op->vm.cluster.status, op->vm.name);
         if (!left.enforced && !op->unfinished &&
             QUIETLY(delete_record(op)) == 0) {
             return err;

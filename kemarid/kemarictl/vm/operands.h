@@ -15,6 +15,7 @@
     X(device, 128)     /* a disk's target, or a NIC's MAC address */ \
     X(size, 128)       /* the disk's new size, as it was given */    \
     X(path, 2048)      /* the disk's new path */                     \
+    X(all_hosts, 8)    /* "true" if each host must be online */      \
     X(undo_point, 128) /* the backup of what a restore overwrites */ \
     X(undoes, 8)       /* "true" if a restore returns to such a one */
 

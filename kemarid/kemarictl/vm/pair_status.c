@@ -44,7 +44,7 @@ const char *kmr_ctl_pair_status_explain(const xmlNode *config,
                                         const struct kmr_info_pair *pair)
 {
     if (*pair->unmanaged_on && !*pair->primary.node &&
-        kmr_ctl_unfinished_of(config, pair->name).kind ==
+        kmr_ctl_unfinished_kind_of(config, pair->name) ==
             KMR_CTL_UNFINISHED_TRANSFER) {
         return "plain libvirt has the guest until `kemarictl adopt` or "
                "`release` has finished";

@@ -239,7 +239,7 @@ static const char *pinned_to(const xmlNode *config, const char *vm)
 /* `kemarictl cancel` runs on any node, and so cannot delete the file. */
 static bool is_canceled(const xmlNode *config, const char *vm)
 {
-    return kmr_ctl_unfinished_of(config, vm).kind !=
+    return kmr_ctl_unfinished_kind_of(config, vm) !=
            KMR_CTL_UNFINISHED_TRANSFER;
 }
 

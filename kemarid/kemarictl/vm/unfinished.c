@@ -192,56 +192,98 @@ static GHashTable *read_all(const xmlNode *config)
     return all;
 }
 
-/* ---- The readers ---- */
+/* ---- The node ---- */
 
-struct kmr_ctl_unfinished kmr_ctl_unfinished_of(const xmlNode *config,
-                                                const char *vm)
+/* Only a host with the VM's data can finish a demotion. */
+static void locate_demotion(struct kmr_ctl_unfinished *unfinished,
+                            const struct kmr_info_pair *pair)
 {
-    g_autoptr(GHashTable) all = read_all(config);
-    const struct kmr_ctl_unfinished *found = g_hash_table_lookup(all, vm);
+    auto current = pair->replicated_disks.current;
 
-    return found ? *found : (struct kmr_ctl_unfinished){};
+    if (*pair->primary.node) {
+        SET(unfinished->moved_to, "%s", pair->primary.node);
+    } else if (kmr_info_count(current) > 0 &&
+               !kmr_info_contains(current, unfinished->node)) {
+        SET(unfinished->moved_to, "%s", current[0]);
+    }
 }
 
-struct kmr_ctl_unfinished kmr_ctl_unfinished_on(const xmlNode *config,
-                                                const char *node)
+/* The other changes of devices need a file of the node on which they began. */
+static bool works_on_any_node(const struct kmr_ctl_unfinished *unfinished)
+{
+    const char *command = unfinished->command;
+
+    return g_str_equal(command, "grow") || g_str_equal(command, "detach") ||
+           (g_str_equal(command, "cd") && !unfinished->operands.all_hosts[0]);
+}
+
+static void locate(struct kmr_ctl_unfinished *unfinished,
+                   const struct kmr_info_status *status)
+{
+    const struct kmr_info_pair *pair =
+        status ? KMR_INFO_FIND(status->pairs, name, unfinished->vm) : NULL;
+
+    if (!pair) {
+        return;
+    }
+    if (unfinished->kind == KMR_CTL_UNFINISHED_DEMOTE) {
+        locate_demotion(unfinished, pair);
+    } else if (works_on_any_node(unfinished) && *pair->primary.node &&
+               !kmr_info_contains(status->nodes, unfinished->node)) {
+        SET(unfinished->moved_to, "%s", pair->primary.node);
+    }
+}
+
+const char *kmr_ctl_unfinished_node(const struct kmr_ctl_unfinished *unfinished)
+{
+    return unfinished->moved_to[0] && !unfinished->running
+               ? unfinished->moved_to
+               : unfinished->node;
+}
+
+/* ---- The readers ---- */
+
+struct kmr_ctl_unfinished kmr_ctl_unfinished_of(
+    const xmlNode *config, const struct kmr_info_status *status, const char *vm)
 {
     g_autoptr(GHashTable) all = read_all(config);
+    struct kmr_ctl_unfinished *found = g_hash_table_lookup(all, vm);
+
+    if (!found) {
+        return (struct kmr_ctl_unfinished){};
+    }
+    locate(found, status);
+    return *found;
+}
+
+unsigned kmr_ctl_unfinished_kind_of(const xmlNode *config, const char *vm)
+{
+    return kmr_ctl_unfinished_of(config, NULL, vm).kind;
+}
+
+struct kmr_ctl_unfinished kmr_ctl_unfinished_on(
+    const struct kmr_ctl_cluster *cluster, const char *node)
+{
+    g_autoptr(GHashTable) all = read_all(cluster->config);
     g_autoptr(GList) entries = g_hash_table_get_values(all);
 
     for (const GList *entry = entries; entry; entry = entry->next) {
-        const struct kmr_ctl_unfinished *found = entry->data;
+        struct kmr_ctl_unfinished *found = entry->data;
 
-        if (!found->node[0] || g_str_equal(found->node, node)) {
+        locate(found, cluster->status);
+        const char *needed = kmr_ctl_unfinished_node(found);
+
+        if (!*needed || g_str_equal(needed, node)) {
             return *found;
         }
     }
     return (struct kmr_ctl_unfinished){};
 }
 
-void kmr_ctl_unfinished_locate(struct kmr_ctl_unfinished *unfinished,
-                               const struct kmr_info_status *status)
-{
-    const struct kmr_info_pair *pair =
-        status ? KMR_INFO_FIND(status->pairs, name, unfinished->vm) : NULL;
-
-    if (unfinished->kind != KMR_CTL_UNFINISHED_DEMOTE || unfinished->running ||
-        !pair) {
-        return;
-    }
-    auto current = pair->replicated_disks.current;
-
-    if (*pair->primary.node) {
-        SET(unfinished->node, "%s", pair->primary.node);
-    } else if (kmr_info_count(current) > 0 &&
-               !kmr_info_contains(current, unfinished->node)) {
-        SET(unfinished->node, "%s", current[0]);
-    }
-}
-
 char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished)
 {
-    const char *node = unfinished->node[0] ? unfinished->node : "a host";
+    const char *known = kmr_ctl_unfinished_node(unfinished);
+    const char *node = *known ? known : "a host";
     const char *undo = unfinished->undo, *vm = unfinished->vm;
     const char *lost = "";
 
@@ -277,9 +319,9 @@ static json_t *to_json(const struct kmr_ctl_unfinished *entry)
     g_autofree char *finish = g_utf8_make_valid(entry->finish, -1);
 
     return json_pack("{s:s, s:s, s:s, s:b, s:s, s:s, s:s}", "vm", entry->vm,
-                     "operation", entry->command, "node", entry->node,
-                     "running", entry->running, "finish", finish, "undo",
-                     entry->undo, "text", text);
+                     "operation", entry->command, "node",
+                     kmr_ctl_unfinished_node(entry), "running", entry->running,
+                     "finish", finish, "undo", entry->undo, "text", text);
 }
 
 json_t *kmr_ctl_unfinished_list(const struct kmr_ctl_cluster *cluster)
@@ -300,10 +342,10 @@ json_t *kmr_ctl_unfinished_list(const struct kmr_ctl_cluster *cluster)
             (later.config ||
              QUIETLY(kmr_ctl_cluster_load(&later, KMR_CTL_CLUSTER_CONFIG)) ==
                  0)) {
-            entry = kmr_ctl_unfinished_of(later.config, vm->data);
+            entry = kmr_ctl_unfinished_of(later.config, NULL, vm->data);
         }
         if (entry.kind) {
-            kmr_ctl_unfinished_locate(&entry, cluster->status);
+            locate(&entry, cluster->status);
             json_array_append_new(array, to_json(&entry));
         }
     }

@@ -43,23 +43,31 @@ enum kmr_ctl_unfinished_kind {
 struct kmr_ctl_unfinished {
     unsigned kind; /* one of the above, or 0 if nothing is unfinished */
     char vm[KMR_VM_MAX];
-    char command[32];        /* such as "site promote" */
-    char node[KMR_NODE_MAX]; /* where it was run, or "" */
-    char finish[2048];       /* a command line */
-    char undo[256];          /* a command line, or "" */
-    char unreadable[512];    /* why the kind is UNKNOWN */
+    char command[32];            /* such as "site promote" */
+    char node[KMR_NODE_MAX];     /* where it was run, or "" */
+    char moved_to[KMR_NODE_MAX]; /* where to finish it instead, or "" */
+    char finish[2048];           /* a command line */
+    char undo[256];              /* a command line, or "" */
+    char unreadable[512];        /* why the kind is UNKNOWN */
     struct kmr_ctl_operands operands;
     bool enforced; /* Its marker is set. */
     bool running;  /* Its command has the VM's lock. */
 };
 
-/* Returns the unfinished operation of `vm`, which may have the kind 0. */
-struct kmr_ctl_unfinished kmr_ctl_unfinished_of(const xmlNode *config,
-                                                const char *vm);
+/* Returns the kind of the unfinished operation of `vm`, or 0. */
+unsigned kmr_ctl_unfinished_kind_of(const xmlNode *config, const char *vm);
 
-/* Returns one that was begun on `node` or on an unknown one, or the kind 0. */
-struct kmr_ctl_unfinished kmr_ctl_unfinished_on(const xmlNode *config,
-                                                const char *node);
+/*
+ * Returns the unfinished operation of `vm`, which may have the kind 0. Only with
+ * a `status` does it get `moved_to`.
+ */
+struct kmr_ctl_unfinished kmr_ctl_unfinished_of(
+    const xmlNode *config, const struct kmr_info_status *status,
+    const char *vm);
+
+/* Returns one that needs `node` or an unknown one, or the kind 0. */
+struct kmr_ctl_unfinished kmr_ctl_unfinished_on(
+    const struct kmr_ctl_cluster *cluster, const char *node);
 
 /*
  * Returns those of all VMs as a new array (docs/interfaces.md), or NULL without
@@ -67,12 +75,9 @@ struct kmr_ctl_unfinished kmr_ctl_unfinished_on(const xmlNode *config,
  */
 json_t *kmr_ctl_unfinished_list(const struct kmr_ctl_cluster *cluster);
 
-/*
- * Sets the node of an interrupted operation that only a host with the VM's data
- * can finish. That may have changed since its record. `status` may be NULL.
- */
-void kmr_ctl_unfinished_locate(struct kmr_ctl_unfinished *unfinished,
-                               const struct kmr_info_status *status);
+/* Returns the node on which it runs, or on which to finish it, or "". */
+const char *kmr_ctl_unfinished_node(
+    const struct kmr_ctl_unfinished *unfinished);
 
 /* Returns what has happened and what to do, as one line to g_free(). */
 char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished);

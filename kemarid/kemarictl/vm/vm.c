@@ -81,7 +81,10 @@ static void read_status(struct kmr_ctl_vm *vm)
     /* kemarid does not know a VM that Pacemaker has never started. */
     vm->pair = pair ? pair : kmr_ctl_pair_status_none();
     vm->status = status;
-    COPY(vm->node, status->node);
+    /* This node keeps its name while kemarid is silent. */
+    if (*status->node) {
+        COPY(vm->node, status->node);
+    }
     COPY(vm->primary, vm->pair->primary.node);
     COPY(vm->standby, vm->pair->standby.node);
     COPY(vm->unmanaged, vm->pair->unmanaged_on);
@@ -142,8 +145,7 @@ kmr_err kmr_ctl_vm_view(struct kmr_ctl_vm *vm,
     }
     vm->resource = kmr_ctl_vm_resource_of(cluster, vm->name);
     vm->has_resource = vm->resource.id[0];
-    vm->unfinished = kmr_ctl_unfinished_of(config, vm->name);
-    kmr_ctl_unfinished_locate(&vm->unfinished, cluster->status);
+    vm->unfinished = kmr_ctl_unfinished_of(config, cluster->status, vm->name);
     /* A damaged definition must not prevent a stop, or its own replacement. */
     g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
     QUIETLY(kmr_ctl_definition_get(config, vm->name, &vm->definition));
