@@ -64,9 +64,11 @@ static bool has_phase(const struct kmr_info_local *local, enum kmr_phase phase)
 
 static kmr_err time_out(struct kmr_ctl_vm *vm, const char *action)
 {
-    QUIETLY(kmr_ctl_vm_load(vm));
     const char *cause = "see `pcs status` and `kemarictl doctor`";
 
+    /* The undo needs the view, which these keep if they fail. */
+    QUIETLY(kmr_ctl_vm_update_resource(vm));
+    QUIETLY(kmr_ctl_vm_refresh(vm));
     if (vm->resource.failure[0]) {
         cause = vm->resource.failure;
     } else if (vm->resource.active &&

@@ -276,6 +276,7 @@ static kmr_err check_hosts(const struct planning *planning)
         .source = vm->node,
         .plan = planning->effects,
         .replicated = planning->transfer->replicated,
+        .adopts = vm->generation == 0,
         /* A release that is undone has left its replicas on the hosts. */
         .keep_data = vm->unfinished.kind && vm->generation > 0,
     };

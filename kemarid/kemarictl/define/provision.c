@@ -244,6 +244,7 @@ kmr_err kmr_ctl_provision(const struct kmr_ctl_provision *provision)
         .copies = provision->grow_bytes == 0,
         .keep_data = provision->keep_data,
         .defines = provision->defines,
+        .adopts = provision->adopts,
         .only_missing = provision->only_missing,
     };
     struct kmr_ctl_domain *domain = NULL;

@@ -28,6 +28,7 @@ struct kmr_ctl_provision {
     uint64_t old_bytes;  /* its size before that */
     bool keep_data;      /* An image with data is no error. */
     bool defines;        /* A host may have a newer replica than `source`. */
+    bool adopts;         /* Likewise, but `source` has a libvirt domain. */
     bool only_missing;   /* Existing images are skipped. */
     bool only_online;    /* Offline hosts are skipped. */
     json_t *sizes;       /* of the new images; NULL to measure this node's */

@@ -262,6 +262,14 @@ static kmr_err require_unused(const struct task *task, const char *path,
     if (found->data != KMR_IMAGE_DATA || task->request->keep_data) {
         return 0;
     }
+    if (task->has_run && task->request->adopts) {
+        return kmr_ctl_fail(-EEXIST,
+                            "%s is a replica of this VM, and may be newer "
+                            "than the image on %s; to boot the newest replica, "
+                            "use kemarictl define --start instead; move this "
+                            "one aside only to give up its data",
+                            path, task->request->source_);
+    }
     /* The command's node has no history, and would boot its image unasked. */
     if (task->has_run) {
         return kmr_ctl_fail(-EEXIST,
@@ -401,7 +409,7 @@ static void provide(const char *node, const struct provision_request *request,
         kmr_ctl_obstacles_add(&reply->errors, "%s", kmr_ctl_last_error());
         return;
     }
-    task.has_run = request->defines &&
+    task.has_run = (request->defines || request->adopts) &&
                    kmr_ctl_records_is_history_of(domain->vm, domain->uuid);
     kmr_ctl_domain_set_replicated(domain, request->replicated);
     if (request->copies) {

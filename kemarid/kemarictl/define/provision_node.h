@@ -28,6 +28,7 @@ KMR_INFO_TYPE(disk_size, KMR_CTL_DISK_SIZE);
     X(copies, BOOL)       /* The command copies missing read-only files. */ \
     X(keep_data, BOOL)    /* An image may have data. */                     \
     X(defines, BOOL)      /* No running guest says which data is newest. */ \
+    X(adopts, BOOL)       /* The source's image will replace the others. */ \
     X(only_missing, BOOL) /* An existing image is accepted as it is. */
 #define KMR_CTL_PROVISION_REPLY(X, OPTIONAL) \
     X(errors, TEXTS)  /* See obstacles.h. */ \
