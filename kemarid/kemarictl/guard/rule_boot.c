@@ -83,6 +83,26 @@ static bool is_data_offline(const struct kmr_ctl_evidence *evidence,
     return kmr_info_count(current) > 0;
 }
 
+/* Returns a line that says how to boot a changed replica, or "". */
+static const char *advise_on_change(const struct kmr_ctl_evidence *evidence,
+                                    const char *vm)
+{
+    auto disks = &kmr_ctl_evidence_pair(evidence, vm)->replicated_disks;
+    bool defines = kmr_ctl_plan_find(evidence->plan, KMR_CTL_DEFINE, vm);
+
+    KMR_INFO_EACH(replica, disks->replicas) {
+        if (replica->changed && !replica->empty &&
+            kmr_info_contains(disks->current, replica->node)) {
+            return kmr_ctl_text("\nTo boot it with that change, %srun on %s: "
+                                "kemarictl force-boot %s",
+                                defines ? "define it without --start, and "
+                                        : "",
+                                replica->node, vm);
+        }
+    }
+    return "";
+}
+
 /* Explains why no host is able, with a line for the obstacle of each. */
 static const char *list_hosts(const struct kmr_ctl_evidence *evidence,
                               const struct kmr_ctl_boot *boot)
@@ -97,7 +117,10 @@ static const char *list_hosts(const struct kmr_ctl_evidence *evidence,
     KMR_INFO_EACH(host, boot->hosts) {
         text = kmr_ctl_text("%s\n  %s: %s", text, host->node, host->obstacle);
     }
-    return text;
+    if (boot->effect->kind != KMR_CTL_BOOT || boot->effect->node) {
+        return text;
+    }
+    return kmr_ctl_text("%s%s", text, advise_on_change(evidence, vm));
 }
 
 static const char *find_scheduler_obstacle(const struct kmr_ctl_boot *boot)

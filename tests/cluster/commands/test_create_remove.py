@@ -149,6 +149,19 @@ def test_host_without_a_history_does_not_replace_the_replicas(guest):
     remove(guest)
 
 
+def test_adoption_names_a_newer_replica(guest):
+    create(guest)
+    outdate_origin(guest)
+    guest.kemarictl("node1", "undefine")
+    pair.on("node1", "virsh", "define", guest.xml)
+    assert_kemarictl("node1", f"adopt {guest.name}", 1,
+                     "may be newer than the image on node1")
+    pair.on("node1", "virsh", "undefine", guest.name)
+    assert_kemarictl("node1", f"define {guest.xml} --start", 0, "is protected")
+    assert guest.ledger_on(guest.wait_running()) == guest.ledger
+    remove(guest)
+
+
 def test_only_the_origin_boots_a_changed_replica(guest):
     create(guest)
     origin = guest.wait_running()
@@ -162,6 +175,25 @@ def test_only_the_origin_boots_a_changed_replica(guest):
     command = f"define {guest.xml} --start --origin={origin}"
     assert_kemarictl(standby, command, 1, f"run this command on {origin}")
     assert_kemarictl(origin, command, 0, "is protected")
+    remove(guest)
+
+
+def test_no_boot_is_promised_from_a_released_replica(guest):
+    """The ownership record outlives the resource, and knows the change."""
+    create(guest)
+    node = guest.wait_running()
+    guest.kemarictl(node, "release")
+    pair.shell(node, f"virsh destroy {guest.name}; virsh undefine {guest.name}")
+    guest.qemu_io(node, "write 32M 4k")
+    advice = f"run on {node}: kemarictl force-boot {guest.name}"
+    define = f"define {guest.xml} --disks=replicated"
+    pair.wait_for_output(
+        node, f"kemarictl {define} --start --dry-run 2>&1 || :", advice)
+    assert_kemarictl(node, define, 0)
+    assert_kemarictl(node, f"start {guest.name}", 1, advice)
+    guest.kemarictl(node, "force-boot", "--accept-data-loss")
+    guest.kemarictl(node, "start")
+    assert guest.ledger_on(guest.wait_running()) == guest.ledger
     remove(guest)
 
 
