@@ -231,6 +231,20 @@ def test_site_stops_no_other_resource_unnamed(cluster):
     assert not runs("vm0")
 
 
+def test_late_refusal_of_a_demotion_leaves_no_marker(cluster, fake_command):
+    """The constraint appears after the preview."""
+    set_up_site()
+    kemarictl("stop", "vm0")
+    ticket = "<rsc_ticket id='also' rsc='service' ticket='vm0'/>"
+    real = shutil.which("cibadmin")
+    fake_command("cibadmin", f"""{real} "$@" || exit
+        [ "$1" != --patch ] || grep -q 'id="also"' {CIB} ||
+            {real} --create --scope=constraints --xml-text "{ticket}" """)
+    assert "service would be stopped" in kemarictl("site", "demote", "vm0",
+                                                   status=1)
+    assert "demoting" not in CIB.read_text()
+
+
 def test_promotion_tells_the_guest(cluster):
     add_genid(uuid.uuid4())
     set_up_site()

@@ -8,6 +8,7 @@
 #include "kemarictl/backup/site_ticket.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/guard/evidence.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/nodes.h"
@@ -377,6 +378,8 @@ static kmr_err demote(struct kmr_ctl_operation *op)
     if (ran) {
         TRY(copy(op, false));
     }
+    /* The role bars boots and backups, so the guard must refuse before it. */
+    TRY(kmr_ctl_effect_prepare(KMR_CTL_STOPS, vm->name));
     /* The guest may move before it stops, so the data is checked again. */
     TRY(kmr_ctl_site_record_save(&op->vm.cluster, site, KMR_CTL_SITE_DEMOTING));
     TRY(kmr_ctl_vm_stop(vm));

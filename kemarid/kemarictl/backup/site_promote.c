@@ -15,6 +15,7 @@
 #include "kemarictl/backup/site_ticket.h"
 #include "kemarictl/backup/undo_point.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/effect.h"
 #include "kemarictl/util/interrupt.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/util/timestamp.h"
@@ -306,6 +307,8 @@ static kmr_err prepare_disks(struct kmr_ctl_vm *vm,
 {
     if (copy->name) {
         TRY(kmr_ctl_restore_stage(vm, copy));
+        /* A refusal must not leave untouched disks marked as given up. */
+        TRY(kmr_ctl_effect_prepare(KMR_CTL_WRITES_CIB, NULL));
         TRY(give_up_disks(vm));
     }
     /* A restore's undo point is now older than the other site's writes. */
