@@ -15,6 +15,7 @@
 #include "kemarictl/util/wait.h"
 
 #define LATE_WRITE_TIMEOUT_MS 5000u
+#define DELETED " (deleted)" /* See proc_pid_fd(5). */
 #define LOCK_TIMEOUT_MS 60000u
 
 /* A killed QEMU's locks last as long as its writes in flight. */
@@ -96,6 +97,23 @@ static kmr_err copy_to(int from, const struct stat *file, const char *path,
     return 0;
 }
 
+/*
+ * Returns where the deleted file `fd` belongs. If `path` is a dangling link,
+ * the kernel says that, so whoever owns the link cannot choose the place.
+ */
+static const char *find_place(int fd, const char *path)
+{
+    g_autofree char *former = g_file_read_link(KMR_CTL_FD_PATH(fd), NULL);
+
+    if (!g_file_test(path, G_FILE_TEST_IS_SYMLINK) ||
+        g_file_test(path, G_FILE_TEST_EXISTS) || !former ||
+        !g_str_has_suffix(former, DELETED)) {
+        return path;
+    }
+    return kmr_ctl_text("%.*s", (int)(strlen(former) - strlen(DELETED)),
+                        former);
+}
+
 kmr_err kmr_ctl_image_rescue(const char *vm, const char *name, const char *from,
                              const char **ret_path)
 {
@@ -124,7 +142,12 @@ kmr_err kmr_ctl_image_rescue(const char *vm, const char *name, const char *from,
     if (fstat(fd, &file) != 0) {
         return kmr_ctl_error_file("access", from, -errno);
     }
-    TRY(copy_to(fd, &file, image->path, ret_path));
+    TRY(copy_to(fd, &file, find_place(fd, image->path), ret_path));
+    /* The history keeps the definition's path, if that leads to the copy. */
+    if (kmr_imagewatch_stat(image->path).id ==
+        kmr_imagewatch_stat(*ret_path).id) {
+        *ret_path = kmr_ctl_text("%s", image->path);
+    }
     kmr_ctl_replica_images_stamp_at(image, *ret_path,
                                     kmr_imagewatch_stat(*ret_path), true);
     return kmr_ctl_replica_history_save(&history);

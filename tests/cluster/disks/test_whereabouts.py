@@ -43,6 +43,25 @@ def test_deleted_image_outlasts_its_guest(guest):
     assert not guest.status()["deleted_image"]
 
 
+def test_deleted_target_of_a_link_returns_to_its_place(guest):
+    guest.deploy()
+    guest.stop()
+    link, target = guest.image("node1"), f"{guest.directory}/target.qcow2"
+    pair.shell("node1", f"mv {link} {target}; ln -s target.qcow2 {link}")
+    guest.start()
+    guest.file("node2").unlink()
+    guest.wait_only_on("node1")
+    guest.write(protected=False)
+    pair.on("node1", "rm", target)
+    guest.wait("to name the image",
+               lambda: pair.status(guest.name)["deleted_image"])
+    guest.stop()
+    pair.shell("node1", f"test -L {link} && test -f {target}")
+    guest.create_image("node2")
+    guest.start()
+    guest.write()
+
+
 def test_older_cib_is_noticed_and_taken_back(guest):
     create(guest)
     old, new = guest.image("node1"), f"{guest.directory}/moved.qcow2"
