@@ -195,9 +195,11 @@ def test_relative_image_path_is_named(cluster):
     cluster.reset()
     (WORK / "disk.xml").write_text(mock.DISK.replace(f"{IMAGES}/", ""))
     for words in (["attach", "vm0", WORK / "disk.xml"],
-                  ["define", write("a", 7, "data.img"), REPLICATED]):
-        assert "data.img is not an absolute path" in kemarictl(
-            *words, status=1, cwd=IMAGES)
+                  ["define", write("a", 7, "data.img"), REPLICATED],
+                  ["define", write("a", 7, "data.img"), "--start"]):
+        refusal = kemarictl(*words, status=1, cwd=IMAGES)
+        assert "data.img is not an absolute path" in refusal
+        assert "local storage" not in refusal
 
 
 def test_guest_of_virtual_domain_keeps_what_it_has(cluster):

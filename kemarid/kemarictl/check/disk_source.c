@@ -280,6 +280,13 @@ static void check_path(struct kmr_check *check, const struct layer *layer)
     if (!path[0]) {
         return; /* The drive is empty. */
     }
+    /* That means another file here than in QEMU. The guard refuses it. */
+    if (!g_path_is_absolute(path)) {
+        kmr_check_warning(check, layer->source, layer->label,
+                          "%s is not an absolute path", path);
+        kmr_edit_manual(check->fix, "give the whole path");
+        return;
+    }
     if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_TYPE, &status) < 0) {
         kmr_check_warning(check, layer->source, layer->label,
                           "cannot access %s: %s", path, strerror(errno));

@@ -210,7 +210,7 @@ static const char *find_fsid(const xmlNode *source)
 {
     static const struct kmr_job_ops ops = { .run = read_file };
     const char *file = kmr_ctl_xml_str(source, "config/@file");
-    const char *text = look_up(&ops, *file ? file : "/etc/ceph/ceph.conf");
+    const char *text = look_up(&ops, *file ? file : KMR_CTL_DISK_CEPH_CONF);
     g_auto(GStrv) parts =
         g_regex_split_simple("(?m)^\\s*fsid\\s*=\\s*([-0-9a-f]{36})", text, 0,
                              0);

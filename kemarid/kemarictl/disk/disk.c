@@ -47,7 +47,9 @@ static void add_exports(GStrvBuilder *names, const xmlNode *source)
 
     /* Without a <host>, ceph.conf names the monitors. */
     if (!kmr_xml_child(source, "host")) {
-        const char *config = kmr_ctl_xml_str(source, "config/@file");
+        const char *config =
+            kmr_ctl_xml_str(source,
+                            "config/@file[.!='" KMR_CTL_DISK_CEPH_CONF "']");
 
         g_strv_builder_add(names,
                            kmr_ctl_text("the export %s%s%s%s",

@@ -9,7 +9,8 @@
 
 #include <libxml/tree.h>
 
-#define KMR_CTL_DISK_NBD_PORT "10809" /* the default */
+#define KMR_CTL_DISK_NBD_PORT "10809"                /* the default */
+#define KMR_CTL_DISK_CEPH_CONF "/etc/ceph/ceph.conf" /* likewise */
 
 enum kmr_ctl_disk_kind {
     KMR_CTL_DISK_EMPTY, /* a drive without a medium */
