@@ -88,6 +88,7 @@ static kmr_err change_medium(struct kmr_ctl_device_change *change)
         printf("Changing the medium of %s\n", drive->target);
         TRY(kmr_ctl_device_change_apply(change, "update-device",
                                         drive->element));
+        change->op->unfinished = true; /* The definition has the old medium. */
     }
     return kmr_ctl_device_change_store(change);
 }

@@ -328,6 +328,8 @@ static kmr_err replace_all(struct kmr_ctl_operation *op)
         TRY(replace(op, KMR_CTL_SPARE));
     }
     if (!runs_target(op, KMR_CTL_STANDBY)) {
+        /* A verification may have ended while the spare was replaced. */
+        TRY(check_standby(&op->vm));
         TRY(replace_standby(op));
     }
     return runs_target(op, KMR_CTL_PRIMARY) ? 0 : replace_primary(op);
