@@ -320,7 +320,8 @@ def test_trial_load_does_not_copy_the_buffers_of_hung_reads(qemu):
         disk.set_rule(f"[ $1 = pread ] && {HANG}")
         vm.submit(*[(IN, 0, MIB)] * reads)
         disk.wait_hung()
-        assert trial.peak_bytes(b.machine) - before < reads * MIB // 4
+        # The standby has buffers of its own for the reads that it mirrors.
+        assert trial.peak_bytes(b.machine) - before < reads * MIB // 2
         poll("equal memory",
              lambda: not trial.differing_pages(a.machine, b.machine))
         vm.fail_over()

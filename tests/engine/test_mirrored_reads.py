@@ -209,6 +209,23 @@ def test_takeover_needs_no_hung_read(qemu, fmt):
         vm.assert_read(vm.primary, READS)
 
 
+def test_takeover_to_an_iothread_reports_a_hung_read(qemu):
+    """The device's start drains its disk, which must not block the monitor."""
+    vm = SlowVm(qemu, ",iothread=io")
+    with ScriptedDisk.attach(vm.other) as standby_disk:
+        vm.pair()
+        standby_disk.set_rule(ON_READ + HANG)
+        vm.read()
+        vm.primary.kill()
+        standby = vm.standby.machine
+        vm.command(vm.standby, "takeover")
+        poll("the cause of the delay", lambda:
+             "'vda' is not responding" in standby.kemari()["reason"])
+        standby_disk.set_rule("")
+        standby.wait_state("running")
+        vm.assert_read(vm.standby, READS)
+
+
 def test_takeover_repeats_a_waiting_read(vm, standby_disk):
     vm.pair()
     vm.data = vm.primary.content()

@@ -18,6 +18,7 @@
 #include "block/block_int.h"
 #include "block/rbd-fence.h"
 #include "block/thread-pool.h"
+#include "hw/virtio/virtio-blk.h"
 #include "migration/misc.h"
 #include "qapi/error.h"
 #include "qemu/main-loop.h"
@@ -54,6 +55,7 @@ typedef struct KemariProbe {
 static struct {
     int64_t begin_us;
     unsigned tries;
+    bool probing;               /* @probes is complete. */
     GPtrArray *probes;
     QEMUTimer *timer;
     char *why;                  /* the last reported cause of the delay */
@@ -158,6 +160,69 @@ static void add_probe(BlockBackend *disk)
     start_probe(probe);
 }
 
+static BlockDriverState *node_to_fence(BlockBackend *blk)
+{
+    BlockDriverState *rbd = kemari_blk_rbd_node(blk);
+
+    return rbd && qemu_rbd_fence_identity(rbd) ? rbd : NULL;
+}
+
+/* That is a file or a qcow2 image.  A replica is active already. */
+static bool needs_read_probe(BlockBackend *blk)
+{
+    return kemari_blk_needs_write_through(blk) &&
+           (blk_bs(blk)->open_flags & BDRV_O_INACTIVE);
+}
+
+static void add_probes(void)
+{
+    for (BlockBackend *blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        BlockDriverState *rbd = node_to_fence(blk);
+
+        if (rbd) {
+            add_fence_probe(blk, rbd);
+        } else if (needs_read_probe(blk)) {
+            add_probe(blk);
+        }
+    }
+    activation.probing = true;
+}
+
+/* No other device of a protected VM has one (devices.c). */
+static bool has_iothread(BlockBackend *blk)
+{
+    VirtIOBlock *dev = (VirtIOBlock *)
+        object_dynamic_cast(OBJECT(blk_get_attached_dev(blk)), TYPE_VIRTIO_BLK);
+
+    return dev && dev->conf.iothread;
+}
+
+/*
+ * Attaching a probe blocks the main loop until all requests have ended.  So
+ * does the start of a device that moves its disk to an iothread.
+ */
+static bool takeover_waits_for_requests(void)
+{
+    for (BlockBackend *blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (needs_read_probe(blk) || has_iothread(blk)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A mirrored read can outlast its stream.  Returns its disk, or NULL. */
+static BlockBackend *find_busy_disk(void)
+{
+    for (BlockBackend *blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (blk_get_attached_dev(blk) && blk_bs(blk) &&
+            qatomic_read(&blk_bs(blk)->in_flight)) {
+            return blk;
+        }
+    }
+    return NULL;
+}
+
 /*
  * Restarts failed probes.  Returns a new description of an image that is not
  * ready, or NULL.
@@ -185,6 +250,21 @@ static char *poll_probes(void)
     return why;
 }
 
+/* Returns a new description of what delays the activation, or NULL. */
+static char *find_delay(void)
+{
+    if (!activation.probing) {
+        BlockBackend *busy = find_busy_disk();
+
+        if (busy && takeover_waits_for_requests()) {
+            return g_strdup_printf("'%s' is not responding",
+                                   kemari_blk_name(busy));
+        }
+        add_probes();
+    }
+    return poll_probes();
+}
+
 /* Returns true if an error has closed an image.  Retrying cannot reopen it. */
 static bool has_closed_image(void)
 {
@@ -206,7 +286,7 @@ static void try_activate(void *opaque)
 {
     int64_t waited_ms = (g_get_monotonic_time() - activation.begin_us) / 1000;
     bool soon = waited_ms < ACTIVATE_SOON_MS;
-    g_autofree char *why = poll_probes();
+    g_autofree char *why = find_delay();
     Error *err = NULL;
 
     if (!why) {
@@ -237,9 +317,8 @@ static void try_activate(void *opaque)
 
 void kemari_activate_images(KemariActivateDoneFunc *done)
 {
-    BlockBackend *blk;
-
     activation.begin_us = g_get_monotonic_time();
+    activation.probing = false;
     activation.tries = 0;
     activation.done = done;
     g_clear_pointer(&activation.why, g_free);
@@ -247,20 +326,6 @@ void kemari_activate_images(KemariActivateDoneFunc *done)
         activation.timer = timer_new_ms(QEMU_CLOCK_REALTIME, try_activate,
                                         NULL);
         activation.probes = g_ptr_array_new_with_free_func(probe_free);
-    }
-    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        BlockDriverState *rbd = kemari_blk_rbd_node(blk);
-
-        if (rbd && qemu_rbd_fence_identity(rbd)) {
-            add_fence_probe(blk, rbd);
-        } else if (kemari_blk_needs_write_through(blk) &&
-                   (blk_bs(blk)->open_flags & BDRV_O_INACTIVE)) {
-            /*
-             * The disk is on a file or a qcow2 image.  A replica is active
-             * already, and adding its probe would wait for each mirrored read.
-             */
-            add_probe(blk);
-        }
     }
     try_activate(NULL);
 }
