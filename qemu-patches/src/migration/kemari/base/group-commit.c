@@ -24,8 +24,9 @@
 
 /*
  * A busy guest runs BUSY_FACTOR times as long as it was frozen, multiplied by
- * the ratio of its vCPUs' busy time to their idle time.  That is at least as
- * long as the freeze, and at most one of the other two factors.
+ * the ratio of its busiest vCPU's busy time to its idle time.  That is at least
+ * as long as the freeze, and at most one of the other two factors.  Idle vCPUs
+ * do not count, because they cannot relieve a server's one hot thread.
  */
 #define BUSY_FACTOR 3
 #define CONCURRENT_FACTOR 16
@@ -41,11 +42,30 @@ typedef struct KemariFlow {
     int64_t sent_us;
 } KemariFlow;
 
+/* For how long the vCPUs were busy between two samples */
+typedef struct KemariLoad {
+    int64_t all_us, busiest_us;
+} KemariLoad;
+
 static KemariFlow flows[MAX_FLOWS]; /* the newest first; protected by the BQL */
 static Stat64 concurrent_us;        /* when clients were last concurrent */
 
 /* Private to the stream thread */
-static int64_t freeze_us, thawed_us, deadline_us, sampled_us, vcpus_us;
+static int64_t freeze_us, thawed_us, deadline_us, sampled_us;
+static int64_t *vcpu_us;            /* the CPU times at the last sample */
+
+/* Returns the CPU time of a vCPU's thread, or -1. */
+static int64_t vcpu_time_us(CPUState *cpu)
+{
+    struct timespec time;
+    clockid_t clock;
+
+    if (!cpu->created || pthread_getcpuclockid(cpu->thread->thread, &clock) ||
+        clock_gettime(clock, &time)) {
+        return -1;
+    }
+    return time.tv_sec * G_USEC_PER_SEC + time.tv_nsec / SCALE_US;
+}
 
 int64_t kemari_vcpus_time_us(void)
 {
@@ -54,17 +74,47 @@ int64_t kemari_vcpus_time_us(void)
 
     RCU_READ_LOCK_GUARD();
     CPU_FOREACH(cpu) {
-        struct timespec time;
-        clockid_t clock;
+        int64_t own_us = vcpu_time_us(cpu);
 
-        if (!cpu->created ||
-            pthread_getcpuclockid(cpu->thread->thread, &clock) ||
-            clock_gettime(clock, &time)) {
+        if (own_us < 0) {
             return -1;
         }
-        us += time.tv_sec * G_USEC_PER_SEC + time.tv_nsec / SCALE_US;
+        us += own_us;
     }
     return us;
+}
+
+/*
+ * Returns how long @cpu was busy in the last @passed_us.  CPU time misses a
+ * thread that waits for a core or a lock, but KVM offers nothing better.
+ */
+static int64_t sample_vcpu(CPUState *cpu, int64_t passed_us)
+{
+    int64_t before_us = vcpu_us[cpu->cpu_index];
+
+    if (tcg_enabled()) {
+        return qatomic_read(&cpu->halted) ? 0 : passed_us;
+    }
+    vcpu_us[cpu->cpu_index] = vcpu_time_us(cpu);
+    return CLAMP(vcpu_us[cpu->cpu_index] - before_us, 0, passed_us);
+}
+
+static KemariLoad sample_vcpus(int64_t passed_us)
+{
+    KemariLoad load = {};
+    CPUState *cpu;
+
+    if (!vcpu_us) {
+        vcpu_us = g_new0(int64_t, current_machine->smp.max_cpus);
+    }
+    RCU_READ_LOCK_GUARD();
+    CPU_FOREACH(cpu) {
+        int64_t busy_us = sample_vcpu(cpu, passed_us);
+
+        load.all_us += busy_us;
+        load.busiest_us = MAX(load.busiest_us, busy_us);
+    }
+    return load;
 }
 
 void kemari_group_commit_note_packet(const struct iovec *iov, int iovcnt,
@@ -105,7 +155,7 @@ void kemari_group_commit_begin(int64_t us)
     freeze_us = us;
     thawed_us = sampled_us = now_us;
     deadline_us = now_us + MAX(MIN(run_us, MAX_WAIT_US), us);
-    vcpus_us = kemari_vcpus_time_us();
+    sample_vcpus(0);
 }
 
 int64_t kemari_group_commit_freeze_us(void)
@@ -113,46 +163,26 @@ int64_t kemari_group_commit_freeze_us(void)
     return freeze_us;
 }
 
-/*
- * Returns how long the vCPUs were busy in the last @passed_us.  CPU time misses
- * a thread that waits for a core or a lock, but KVM offers nothing better.
- */
-static int64_t sample_vcpus(int64_t passed_us)
-{
-    int64_t busy_us = 0;
-    CPUState *cpu;
-
-    if (!tcg_enabled()) {
-        busy_us = -vcpus_us;
-        vcpus_us = kemari_vcpus_time_us();
-        return busy_us + vcpus_us;
-    }
-    RCU_READ_LOCK_GUARD();
-    CPU_FOREACH(cpu) {
-        busy_us += qatomic_read(&cpu->halted) ? 0 : passed_us;
-    }
-    return busy_us;
-}
-
 int64_t kemari_group_commit_delay_us(void)
 {
     int64_t now_us = g_get_monotonic_time(), passed_us = now_us - sampled_us;
     int64_t step_us = CLAMP(freeze_us / 4, MIN_STEP_US, MAX_STEP_US);
-    int64_t busy_us, idle_us, end_us = deadline_us;
+    int64_t end_us = deadline_us;
 
     if (now_us >= end_us) {
         return 0;
     }
     /* A shorter sample would not show whether the vCPUs have resumed. */
     if (passed_us >= step_us / 2) {
+        KemariLoad load = sample_vcpus(passed_us);
+        int64_t idle_us = MAX(passed_us - load.busiest_us, 1);
+
         sampled_us = now_us;
-        busy_us = sample_vcpus(passed_us);
-        idle_us = MAX(current_machine->smp.cpus * passed_us - busy_us, 1);
-        if (busy_us < passed_us / 2) {
+        if (load.all_us < passed_us / 2) {
             return 0; /* The guest has nothing else to do. */
         }
         end_us = MIN(end_us, thawed_us +
-                     MAX(freeze_us * BUSY_FACTOR * busy_us / idle_us,
+                     MAX(freeze_us * BUSY_FACTOR * load.busiest_us / idle_us,
                          freeze_us));
     }
     return CLAMP(end_us - now_us, 0, step_us);

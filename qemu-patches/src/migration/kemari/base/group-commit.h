@@ -4,8 +4,8 @@
  * Each checkpoint freezes all vCPUs, and takes longer with more of them.  If
  * the guest is busy, then a checkpoint for each reply delays all later replies.
  * So after a freeze, a reply waits for others, as with PostgreSQL's
- * commit_delay and commit_siblings.  That wait is longer if the vCPUs are
- * busier, or serve several clients.  It ends as soon as they are idle.
+ * commit_delay and commit_siblings.  That wait is longer if a vCPU is busier,
+ * or if there are several clients.  It ends as soon as all vCPUs are idle.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
