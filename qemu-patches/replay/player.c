@@ -43,6 +43,7 @@ typedef struct Run {
     const TraceTick *next;
     int64_t unclaimed, unfinished; /* ticks */
     int64_t fault_ns, instruction_ps, round_trip_ns;
+    int64_t busy_vcpus;         /* The others stay halted. */
     int64_t ready_clients;      /* A tick with several replies may overdraw. */
     GArray *returns_ns;         /* when each delivered reply's client is back */
     unsigned returned;          /* the entries that count as ready */
@@ -99,6 +100,9 @@ static int64_t claim_tick(Player *p)
     int64_t now_ns = get_clock(), halt_ns = 0;
 
     QEMU_LOCK_GUARD(&lock);
+    if (run.file && p->cpu->cpu_index >= run.busy_vcpus) {
+        return NANOSECONDS_PER_SECOND - 1;
+    }
     while (run.unclaimed && !halt_ns && run.returned < run.returns_ns->len) {
         halt_ns = MAX(g_array_index(run.returns_ns, int64_t, run.returned) -
                       now_ns, 0);
@@ -337,6 +341,7 @@ static void start_run(QDict *args, QObject **ret, Error **errp)
         .fault_ns = qdict_get_int(args, "fault-ns"),
         .instruction_ps = qdict_get_int(args, "instruction-ps"),
         .round_trip_ns = qdict_get_int(args, "round-trip-ns"),
+        .busy_vcpus = qdict_get_int(args, "busy-vcpus"),
         .ready_clients = qdict_get_int(args, "clients"),
         .returns_ns = g_array_new(false, false, sizeof(int64_t)),
         .holds_ns = g_array_new(false, false, sizeof(int64_t)),

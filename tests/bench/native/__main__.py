@@ -61,6 +61,8 @@ def parse_arguments():
         metavar="NAME=JSON", help="an argument of its x-kemari-prepare")
     add("--runs", type=in_range(1, 100), default=1, help="default: 1")
     add("--vcpus", type=in_range(1, 64), default=2, help="default: 2")
+    add("--busy-vcpus", type=in_range(1, 64),
+        help="how many of them play the trace; default: all")
     add("--clients", type=in_range(1, 1000), help="default: as recorded")
     add("--fault-ns", type=in_range(0, 10**6), default=1200,
         help="the cost of a write fault; default: 1200")

@@ -143,6 +143,7 @@ class Unprotected:
         self.primary.command(
             "x-replay-play", path=str(trace.directory / "ticks"), first=first,
             count=count, clients=options.clients or trace.clients,
+            busy_vcpus=options.busy_vcpus or options.vcpus,
             colo=self.uses_colo, fault_ns=options.fault_ns,
             instruction_ps=options.instruction_ps,
             round_trip_ns=options.round_trip_us * 1000)

@@ -45,8 +45,8 @@ PREWARM = """CREATE EXTENSION pg_prewarm;
 class Guest(modes.Unprotected):
     answer_s = STEP_S
 
-    def __init__(self, directory, emulator):
-        debian = postgres.guest()
+    def __init__(self, directory, emulator, debian):
+        self.debian = debian
         super().__init__(types.SimpleNamespace(
             directory=directory, disk=debian / "disk", arguments=[
                 "-nodefaults", "-display", "none", "-M", "pc", *FIRMWARE,
@@ -104,7 +104,7 @@ def clients(port, request, end, warm_up):
 def pgbench(guest, record):
     """The usual transaction has seven statements."""
     def client(program, *options):
-        return [postgres.guest() / "client" / program, *options,
+        return [guest.debian / "client" / program, *options,
                 f"host={network.GUEST_IP} user=postgres dbname=bench "
                 "sslmode=disable"]
 
@@ -174,9 +174,11 @@ def recorder(emulator):
         print(f"recording {name}", file=sys.stderr)
         return PROGRAMS[name](guest, functools.partial(guest.record, directory))
 
+    # This may download, which the network namespace would prevent.
+    debian = postgres.guest()
     with tempfile.TemporaryDirectory() as work, network.namespace():
         modes.make_network(link_mbit=0)
-        guest = Guest(work, emulator)
+        guest = Guest(work, emulator, debian)
         try:
             with guest.running(STEP_S):
                 guest.execute("systemctl is-system-running --wait || :")
