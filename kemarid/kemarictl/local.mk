@@ -147,6 +147,7 @@ kemarictl_SOURCES = \
 	%D%/monitor/streams.c \
 	%D%/monitor/summary.c %D%/monitor/summary.h \
 	%D%/guard/boot_hosts.c %D%/guard/boot_hosts.h \
+	%D%/guard/boot_source.c %D%/guard/boot_source.h \
 	%D%/guard/cib_change.c %D%/guard/cib_change.h \
 	%D%/guard/evidence.c %D%/guard/evidence.h \
 	%D%/guard/forecast.c %D%/guard/forecast.h \

@@ -6,9 +6,9 @@
 #include <unistd.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/guard/boot_source.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/nodes.h"
-#include "kemarictl/vm/records.h"
 #include "kemarictl/vm/references.h"
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/vm/task.h"
@@ -108,72 +108,6 @@ static void ask_for_files(const struct kmr_info_status *status,
     }
 }
 
-/* ---- The ownership record ---- */
-
-/* A node replies whether it has a replica of the domain with this `uuid`. */
-#define HISTORY_REQUEST(X, OPTIONAL) \
-    X(vm, TEXT)                      \
-    X(uuid, TEXT)
-#define HISTORY_REPLY(X, OPTIONAL) X(found, BOOL)
-KMR_CTL_TASK(history, HISTORY_REQUEST, HISTORY_REPLY, .name = "has-history",
-             .since = KMR_CTL_SINCE_0_4);
-
-static kmr_err history_run(const struct history_request *request,
-                           struct history_reply *reply)
-{
-    reply->found = kmr_ctl_records_is_history_of(request->vm, request->uuid);
-    return 0;
-}
-
-/* Gets the UUID with which `vm` would boot. */
-static kmr_err find_uuid(const struct kmr_ctl_evidence *evidence,
-                         const char *vm, const char **ret_uuid)
-{
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *stored = NULL;
-    auto define = kmr_ctl_plan_find(evidence->plan, KMR_CTL_DEFINE, vm);
-    struct kmr_ctl_domain *domain = NULL;
-
-    if (define) {
-        TRY(kmr_ctl_domain_parse(define->xml, vm, &domain));
-    } else {
-        TRY(kmr_ctl_definition_get(evidence->cluster->config, vm, &stored));
-        domain = stored->domain;
-    }
-    *ret_uuid = kmr_ctl_text("%s", domain->uuid);
-    return 0;
-}
-
-/*
- * Returns true if kemarid's ownership record decides which replica boots. It
- * outlives the resource, and may then be that of another VM with this name.
- */
-static bool record_applies(const struct kmr_ctl_evidence *evidence,
-                           const char *vm)
-{
-    const struct kmr_info_pair *pair = kmr_ctl_evidence_pair(evidence, vm);
-    const char **nodes =
-        kmr_ctl_nodes_with_protocol(evidence->cluster->status,
-                                    pair->replicated_disks.current,
-                                    KMR_CTL_SINCE_0_4);
-    struct history_request request = { .vm = vm };
-    struct history_answer **answers = NULL;
-
-    if (kmr_ctl_vm_resource_primitive(evidence->cluster->config, vm)) {
-        return true;
-    }
-    if (evidence->hasty || kmr_info_count(nodes) == 0 ||
-        QUIETLY(find_uuid(evidence, vm, &request.uuid)) != 0) {
-        return false;
-    }
-    QUIETLY(KMR_CTL_CALL_EACH(history, nodes, &request, &answers));
-    KMR_INFO_EACH(answer, answers) {
-        if (answer->reply.found) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* ---- The node and its replica ---- */
 
 static const char *find_node_obstacle(const struct kmr_ctl_cluster *cluster,
@@ -198,6 +132,11 @@ static const char *find_node_obstacle(const struct kmr_ctl_cluster *cluster,
     return NULL;
 }
 
+static bool is_emptied(const struct kmr_info_replica *replica)
+{
+    return replica->empty && !replica->intact && !replica->open;
+}
+
 static const char *find_data_obstacle(const struct kmr_info_pair *pair,
                                       const char *node)
 {
@@ -212,8 +151,8 @@ static const char *find_data_obstacle(const struct kmr_info_pair *pair,
     if (!kmr_info_contains(disks->current, node)) {
         return "its replica is stale";
     }
-    if (replica &&
-        (replica->changed || replica->unusable || replica->half_restored)) {
+    if (replica && (replica->changed || replica->unusable ||
+                    replica->half_restored || is_emptied(replica))) {
         return replica->text;
     }
     return NULL;
@@ -246,12 +185,21 @@ static const char *only_node(const struct kmr_ctl_effect *effect,
     return is_shared && !effect->live ? NULL : effect->node;
 }
 
-/* `pair` has the replicas, or is NULL if those do not matter. */
+static const char *find_source_obstacle(struct kmr_ctl_boot_source source,
+                                        const char *node)
+{
+    if (source.origin && !g_str_equal(source.origin, node)) {
+        return kmr_ctl_text("the first boot must be on the origin, %s",
+                            source.origin);
+    }
+    return source.pair ? find_data_obstacle(source.pair, node) : NULL;
+}
+
 static void add_host(struct kmr_ctl_boot *boot,
                      const struct kmr_ctl_cluster *cluster,
-                     const struct kmr_info_pair *pair, const char *node)
+                     struct kmr_ctl_boot_source source, const char *node)
 {
-    const char *obstacle = pair ? find_data_obstacle(pair, node) : NULL;
+    const char *obstacle = find_source_obstacle(source, node);
     struct kmr_ctl_boot_host host = {
         .node = node,
         .obstacle = obstacle ? obstacle : find_node_obstacle(cluster, node),
@@ -266,17 +214,14 @@ static void add_hosts(struct kmr_ctl_boot *boot,
     const char *vm = boot->effect->vm;
     const struct kmr_info_pair *pair = kmr_ctl_evidence_pair(evidence, vm);
     const char *only = only_node(boot->effect, pair);
+    auto source = kmr_ctl_boot_source_find(evidence, boot->effect);
 
-    /* With `effect->node`, the plan itself provides the data. */
-    if (boot->effect->node || !record_applies(evidence, vm)) {
-        pair = NULL;
-    }
     if (only) {
-        add_host(boot, evidence->cluster, pair, only);
+        add_host(boot, evidence->cluster, source, only);
         return;
     }
     KMR_INFO_EACH(node, kmr_ctl_nodes_hosts(evidence->cluster->config, vm)) {
-        add_host(boot, evidence->cluster, pair, node);
+        add_host(boot, evidence->cluster, source, node);
     }
 }
 

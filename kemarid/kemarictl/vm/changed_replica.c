@@ -55,6 +55,11 @@ static const char *find_change(const struct kmr_ctl_vm *vm,
     return replica->changed ? replica->text : "";
 }
 
+static bool was_emptied(const struct kmr_ctl_replica *replica)
+{
+    return replica->empty && !replica->intact;
+}
+
 kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
 {
     const char *changed_node = NULL;
@@ -71,9 +76,9 @@ kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
 
         if (!replica->current && *text) {
             printf("Note: %s. It is stale, and does not boot.\n", text);
-        } else if (replica->current && !*text) {
+        } else if (replica->current && !*text && !was_emptied(replica)) {
             other_node = replica->node;
-        } else if (replica->current && !change) {
+        } else if (replica->current && *text && !change) {
             changed_node = replica->node;
             change = text;
         }

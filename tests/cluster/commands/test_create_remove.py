@@ -197,6 +197,29 @@ def test_no_boot_is_promised_from_a_released_replica(guest):
     remove(guest)
 
 
+def test_no_first_boot_is_promised_without_the_origin(guest):
+    guest.define()
+    guest.install("node1")
+    assert_kemarictl("node1", f"define {guest.xml} --disks=replicated", 0)
+    guest.kemarictl("node1", "provision")
+    pair.on("node1", "kemarictl", "drain", "node1")
+    assert_kemarictl("node2", f"start {guest.name}", 1,
+                     "the first boot must be on the origin, node1")
+    pair.on("node1", "kemarictl", "drain", "node1", "--cancel")
+    guest.kemarictl("node2", "start")
+    remove(guest)
+
+
+def test_no_boot_is_promised_from_emptied_replicas(guest):
+    create(guest)
+    guest.kemarictl("node1", "stop")
+    for node in ledger.NODES:
+        guest.file(node).unlink()
+        guest.create_image(node)
+    assert_kemarictl("node1", f"start {guest.name}", 1, "no host is ready")
+    assert_kemarictl("node1", f"undefine {guest.name} {DELETE}", 0)
+
+
 def test_stale_replica_does_not_boot_after_its_name_was_reused(guest):
     create(guest)
     outdate_origin(guest)
