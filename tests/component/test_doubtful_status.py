@@ -153,6 +153,14 @@ def test_stopped_vm_is_unknown_without_pacemaker(fake_command):
     assert overview()["verdict"] == "unknown"
 
 
+def test_missing_cib_is_reported(pacemaker, fake_command):
+    pacemaker()
+    fake_command("cibadmin", "exit 102")
+    set_status(state="stopped", primary=None, standby=None)
+    assert "Pacemaker does not answer" in kemarictl("status", status=3)
+    assert not overview()["pacemaker"]
+
+
 @cases("state, status", holding=("holding", 2), degraded=("degraded", 1))
 def test_guest_without_a_resource_is_judged(pacemaker, state, status):
     pacemaker("")

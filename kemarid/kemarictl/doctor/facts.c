@@ -214,6 +214,7 @@ struct kmr_ctl_facts *kmr_ctl_facts_gather(
     facts->cluster = cluster;
     facts->config = cluster->config;
     facts->mon = cluster->mon;
+    facts->has_pacemaker = cluster->config && cluster->mon;
     facts->status = cluster->status;
     if (!facts->status) {
         facts->status = KMR_CTL_NEW(struct kmr_info_status);

@@ -75,6 +75,7 @@ struct kmr_ctl_vm_facts {
 struct kmr_ctl_facts {
     const struct kmr_ctl_cluster *cluster;
     const xmlNode *config, *mon;    /* the snapshot's */
+    bool has_pacemaker;             /* Both have arrived. */
     struct kmr_info_status *status; /* empty without kemarid */
     struct kmr_info_health health;  /* empty unless the caller reads it in */
     const char *problems;           /* that reply's lines of error, or NULL */

@@ -54,7 +54,7 @@ static void check_quorum(struct kmr_ctl_facts *facts)
 
 static void check_pacemaker(struct kmr_ctl_facts *facts)
 {
-    if (!facts->mon && !is_outside(facts->status)) {
+    if (!facts->has_pacemaker && !is_outside(facts->status)) {
         KMR_CTL_UNMET(facts, .name = facts->local->name);
     }
 }

@@ -172,7 +172,7 @@ static struct kmr_info_overview describe(struct kmr_ctl_facts *facts,
     overview.verdict = kmr_ctl_pair_status_verdict_text(summary.verdict);
     overview.summary = kmr_ctl_text("%s", summary.text);
     overview.problem = status->quorate ? NULL : "no-quorum";
-    overview.pacemaker = facts->mon != NULL;
+    overview.pacemaker = facts->has_pacemaker;
     overview.counts.expected = summary.expected;
     overview.counts.protected = summary.protected;
     overview.counts.down = summary.down;
@@ -202,6 +202,11 @@ static json_t *collect(struct kmr_ctl_cluster *cluster, unsigned parts)
     if (err) {
         return new_failure(err == -ENOTCONN ? "no-kemarid" : "no-answer",
                            kmr_ctl_order_describe_error(err));
+    }
+    /* Without these, the hardware and the history would seem to be fine. */
+    if (!health) {
+        return new_failure("no-answer",
+                           kmr_ctl_order_describe_error(-ETIMEDOUT));
     }
     struct kmr_ctl_facts *facts = kmr_ctl_facts_gather(cluster);
 

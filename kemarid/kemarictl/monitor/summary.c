@@ -213,7 +213,7 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_ctl_facts *facts,
     g_string_append(text, "; ");
     kmr_ctl_hosts_sum_up(facts, text);
     g_string_append(text, quorate ? "quorate" : "NO QUORUM on this node");
-    if (!facts->mon) {
+    if (!facts->has_pacemaker) {
         g_string_append(text, "; Pacemaker does not answer");
     }
     g_strlcpy(totals.text, text->str, sizeof(totals.text));
