@@ -22,8 +22,7 @@
 #define FENCEABLE_NODES                                                     \
     "summary[current_dc/@with_quorum='true']"                               \
     "[cluster_options[@stonith-enabled='true'][@maintenance-mode='false']]" \
-    "/../nodes/node[@type='member'][@maintenance='false']"                  \
-    "[not(@name=//fence_event[@status='pending']/@target)]"
+    "/../nodes/node[@type='member'][@maintenance='false']"
 /*
  * crm_mon judges the nodes with the scheduler's own code. With two nodes, only
  * the scheduler knows who must lose a fence race.
