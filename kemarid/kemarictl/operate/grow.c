@@ -141,7 +141,10 @@ static kmr_err check(struct kmr_ctl_operation *op)
     }
     /* An offline host grows its file, too, when it gets the standby. */
     change->provision.only_online = disk->kind == KMR_CTL_DISK_FILE;
-    return kmr_ctl_device_change_provision(change, false);
+    TRY(kmr_ctl_device_change_provision(change, false));
+    /* The status must never hold back the command that must_finish() allows. */
+    KMR_CTL_OPERAND_SET(&op->record, all_hosts, NULL);
+    return 0;
 }
 
 /* Has each host hold the space for a volume of `bytes`, and no more. */
