@@ -197,26 +197,27 @@ static bool has_iothread(BlockBackend *blk)
     return dev && dev->conf.iothread;
 }
 
-/*
- * Attaching a probe blocks the main loop until all requests have ended.  So
- * does the start of a device that moves its disk to an iothread.
- */
-static bool takeover_waits_for_requests(void)
+static bool any_needs_read_probe(void)
 {
     for (BlockBackend *blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        if (needs_read_probe(blk) || has_iothread(blk)) {
+        if (needs_read_probe(blk)) {
             return true;
         }
     }
     return false;
 }
 
-/* A mirrored read can outlast its stream.  Returns its disk, or NULL. */
-static BlockBackend *find_busy_disk(void)
+/*
+ * A mirrored read can outlast its stream.  Returns a disk on which it would
+ * block the main loop, or NULL.  Attaching a probe waits for the requests of
+ * all disks, and the start of a device with an iothread for those of its own.
+ */
+static BlockBackend *find_blocking_disk(void)
 {
     for (BlockBackend *blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
         if (blk_get_attached_dev(blk) && blk_bs(blk) &&
-            qatomic_read(&blk_bs(blk)->in_flight)) {
+            qatomic_read(&blk_bs(blk)->in_flight) &&
+            (has_iothread(blk) || any_needs_read_probe())) {
             return blk;
         }
     }
@@ -254,9 +255,9 @@ static char *poll_probes(void)
 static char *find_delay(void)
 {
     if (!activation.probing) {
-        BlockBackend *busy = find_busy_disk();
+        BlockBackend *busy = find_blocking_disk();
 
-        if (busy && takeover_waits_for_requests()) {
+        if (busy) {
             return g_strdup_printf("'%s' is not responding",
                                    kemari_blk_name(busy));
         }
