@@ -18,7 +18,7 @@ from kmrtest.wait import now_us, wait_for
 
 COUNT = int(os.environ.get("KEMARI_VMS", 6))
 TIMEOUT_S = site.timeout_s(COUNT)
-VM_MIB = 16 + 128 + 32  # with the staging buffer and the shadows
+VM_MIB = 16 + 128 + 64 + 32  # with staging buffer, dictionary and shadows
 
 pytestmark = [
     pytest.mark.reuse_lab, pytest.mark.timeout(5 * TIMEOUT_S),

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
 
 POOL = Path("/proc/sys/vm/nr_hugepages")
 CELL_MIB = 128
-ENGINE_MIB = 128 + 32  # the staging buffer and the shadows
+ENGINE_MIB = 128 + 64 + 32  # staging buffer, dictionary and shadows
 TUNING = (
     "<vcpu>2</vcpu><memoryBacking><source type='memfd'/><hugepages>"
     "<page size='2048' nodeset='1'/></hugepages></memoryBacking>"
