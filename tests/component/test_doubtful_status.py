@@ -29,6 +29,7 @@ admin_epoch="0" have-quorum="1"><configuration><crm_config>
 <rsc_location id="e" rsc="export" node="{export}" score="10"/>
 <rsc_order id="f" first="export" then="vm0-clone" kind="{kind}"/>
 </constraints></configuration><status/></cib>"""
+EMPTY_CIB = "echo '<cib><configuration/><status/></cib>'"
 NODE = """<node id="{0}" uname="node{0}"><instance_attributes id="g{0}">
 <nvpair id="h{0}" name="master-vm0" value="{1}"/>
 </instance_attributes></node>"""
@@ -105,7 +106,8 @@ def critical_nodes():
     return found
 
 
-def test_online_node_without_a_vote_is_a_risk():
+def test_online_node_without_a_vote_is_a_risk(fake_command):
+    fake_command("cibadmin", EMPTY_CIB)
     set_status()
     assert not critical_nodes()
     set_status(missing_voters=["node3"])
@@ -117,6 +119,7 @@ def test_online_node_without_a_vote_is_a_risk():
 def test_one_of_four_nodes_is_off(pacemaker, fake_command, policy, reserved,
                                   expected):
     fake_command("corosync-quorumtool", f"echo 'Quorum: 3\n{VOTES}'")
+    fake_command("cibadmin", EMPTY_CIB)
     pacemaker(policy=policy)
     set_status(reserved=reserved)
     assert critical_nodes() == expected
