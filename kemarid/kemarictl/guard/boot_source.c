@@ -49,7 +49,7 @@ static bool ask_hosts(const struct kmr_ctl_cluster *cluster,
     return complete;
 }
 
-/* Gets the UUID with which `vm` boots, and the origin of a stored definition. */
+/* Gets the UUID with which `vm` boots, and a stored definition's origin. */
 static kmr_err identify(const struct kmr_ctl_evidence *evidence, const char *vm,
                         const char **ret_uuid, const char **ret_origin)
 {

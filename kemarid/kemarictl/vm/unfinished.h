@@ -58,8 +58,8 @@ struct kmr_ctl_unfinished {
 unsigned kmr_ctl_unfinished_kind_of(const xmlNode *config, const char *vm);
 
 /*
- * Returns the unfinished operation of `vm`, which may have the kind 0. Only with
- * a `status` does it get `moved_to`.
+ * Returns the unfinished operation of `vm`, which may have the kind 0. Only
+ * with a `status` does it get `moved_to`.
  */
 struct kmr_ctl_unfinished kmr_ctl_unfinished_of(
     const xmlNode *config, const struct kmr_info_status *status,
