@@ -387,3 +387,14 @@ def test_demotion_is_finished_where_the_data_is(cluster, now):
         kemarictl("status", "vm0", status=None).split())
     assert "to finish it, on node1" in kemarictl("drain", "node1", "--dry-run",
                                                  status=1)
+
+
+@cases("now", stopped=DOWN | replicas("node1"), running=replicas("node1"))
+def test_restore_without_a_marker_follows_the_data(cluster, now):
+    cluster(pair(**now))
+    record = quote("4\nrestore\nnode2\n\nkemarictl restore vm0 /backup")
+    run("cibadmin", "--create", "--scope=resources", "--xml-text",
+        "<template id='kemari-operation-vm0' class='ocf' provider='kemari' "
+        f"type='vm' description='{record}'/>")
+    assert "to finish it, on node1: kemarictl restore" in " ".join(
+        kemarictl("status", "vm0", status=None).split())

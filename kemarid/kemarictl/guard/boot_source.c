@@ -49,6 +49,19 @@ static bool ask_hosts(const struct kmr_ctl_cluster *cluster,
     return complete;
 }
 
+/* Infers the replies from the status. A name is rarely given to another VM. */
+static struct history_reply guess(const struct kmr_info_pair *pair,
+                                  const char *origin)
+{
+    struct history_reply likely = { .this_name = true };
+
+    KMR_INFO_EACH(replica, pair->replicated_disks.replicas) {
+        likely.any_name |=
+            !replica->empty && g_strcmp0(replica->node, origin) != 0;
+    }
+    return likely;
+}
+
 /* Gets the UUID with which `vm` boots, and a stored definition's origin. */
 static kmr_err identify(const struct kmr_ctl_evidence *evidence, const char *vm,
                         const char **ret_uuid, const char **ret_origin)
@@ -90,13 +103,17 @@ struct kmr_ctl_boot_source kmr_ctl_boot_source_find(
         source.pair = pair;
         return source;
     }
-    if (evidence->hasty ||
-        QUIETLY(identify(evidence, effect->vm, &request.uuid, &origin)) != 0 ||
+    if (QUIETLY(identify(evidence, effect->vm, &request.uuid, &origin)) != 0 ||
         (!has_record && !origin)) {
         return source;
     }
-    bool complete = ask_hosts(evidence->cluster, &request, &found);
+    bool complete = true;
 
+    if (evidence->hasty) {
+        found = guess(pair, origin);
+    } else {
+        complete = ask_hosts(evidence->cluster, &request, &found);
+    }
     /* A record outlives its resource, so it may be that of an earlier VM. */
     if (has_record && found.this_name) {
         source.pair = pair;

@@ -194,9 +194,9 @@ static GHashTable *read_all(const xmlNode *config)
 
 /* ---- The node ---- */
 
-/* Only a host with the VM's data can finish a demotion. */
-static void locate_demotion(struct kmr_ctl_unfinished *unfinished,
-                            const struct kmr_info_pair *pair)
+/* Chooses a host that has the VM's newest data. */
+static void locate_at_data(struct kmr_ctl_unfinished *unfinished,
+                           const struct kmr_info_pair *pair)
 {
     auto current = pair->replicated_disks.current;
 
@@ -206,6 +206,17 @@ static void locate_demotion(struct kmr_ctl_unfinished *unfinished,
                !kmr_info_contains(current, unfinished->node)) {
         SET(unfinished->moved_to, "%s", current[0]);
     }
+}
+
+/* Until a restore has set its marker, the guest can run on elsewhere. */
+static bool was_left_behind(const struct kmr_ctl_unfinished *unfinished,
+                            const struct kmr_info_pair *pair)
+{
+    auto current = pair->replicated_disks.current;
+
+    return unfinished->kind == KMR_CTL_UNFINISHED_RESTORE &&
+           !unfinished->enforced && kmr_info_count(current) > 0 &&
+           !kmr_info_contains(current, unfinished->node);
 }
 
 /* The other changes of devices need a file of the node on which they began. */
@@ -226,8 +237,9 @@ static void locate(struct kmr_ctl_unfinished *unfinished,
     if (!pair) {
         return;
     }
-    if (unfinished->kind == KMR_CTL_UNFINISHED_DEMOTE) {
-        locate_demotion(unfinished, pair);
+    if (unfinished->kind == KMR_CTL_UNFINISHED_DEMOTE ||
+        was_left_behind(unfinished, pair)) {
+        locate_at_data(unfinished, pair);
     } else if (works_on_any_node(unfinished) && *pair->primary.node &&
                !kmr_info_contains(status->nodes, unfinished->node)) {
         SET(unfinished->moved_to, "%s", pair->primary.node);
@@ -302,8 +314,7 @@ char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished)
 
         lost = kmr_ctl_text("; if %s is lost: %skemarictl cancel %s", node,
                             unfinished->enforced ? unpin : "", vm);
-    } else if (unfinished->kind == KMR_CTL_UNFINISHED_RESTORE &&
-               unfinished->node[0]) {
+    } else if (unfinished->kind == KMR_CTL_UNFINISHED_RESTORE && *known) {
         lost = kmr_ctl_text("; if %s is lost, finish it on another host", node);
     }
     return g_strdup_printf(
