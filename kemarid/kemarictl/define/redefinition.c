@@ -14,7 +14,10 @@ kmr_err kmr_ctl_redefinition_plan(struct kmr_ctl_operation *op,
                                   const char *former)
 {
     KMR_CTL_PLAN(&op->plan, KMR_CTL_DEFINE, .vm = new->vm, .xml = new->xml,
-                 .replaces = former);
+                 .replaces = former,
+                 .origin = new->storage == KMR_CTL_STORAGE_REPLICATED
+                               ? new->origin
+                               : NULL);
     TRY(kmr_ctl_judge_plan(&op->vm.cluster, &op->plan, false, NULL));
     return kmr_ctl_definition_validate(new);
 }

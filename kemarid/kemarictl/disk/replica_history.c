@@ -234,13 +234,20 @@ static kmr_err take(struct kmr_ctl_replica_history *history, const char *former)
     return kmr_ctl_replica_history_read(history->vm, history);
 }
 
+static bool is_of_other_images(const struct kmr_ctl_replica_history *history,
+                               const struct kmr_ctl_domain *domain)
+{
+    return kmr_ctl_replica_history_find_disk(history) && !history->meta.open &&
+           !shares_image(history, domain);
+}
+
 kmr_err kmr_ctl_replica_history_set_aside(
     struct kmr_ctl_replica_history *history,
     const struct kmr_ctl_domain *domain)
 {
     auto disk = kmr_ctl_replica_history_find_disk(history);
 
-    if (!disk || history->meta.open || shares_image(history, domain)) {
+    if (!disk || !is_of_other_images(history, domain)) {
         return 0;
     }
     /* No VM has an ID with a plus sign. */
@@ -253,44 +260,76 @@ kmr_err kmr_ctl_replica_history_set_aside(
     return take(history, name);
 }
 
-kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
-                                       const struct kmr_ctl_domain *domain,
-                                       const char **ret_former)
-{
-    uint64_t vm = kmr_replica_id(domain->uuid);
-    struct kmr_ctl_replica_history stale = {};
+/* The histories of a domain's images, under other names than its VM's */
+struct relatives {
+    struct kmr_ctl_replica_history own;   /* It has the domain's UUID. */
+    struct kmr_ctl_replica_history stale; /* an outdated one of another UUID */
+};
 
-    *ret_former = NULL;
-    if (history->meta.vm == vm) {
-        return 0;
-    }
-    for (char **name = kmr_ctl_replica_history_others(history->vm); *name;
-         name++) {
+static struct relatives find_relatives(const char *vm,
+                                       const struct kmr_ctl_domain *domain)
+{
+    struct relatives found = {};
+
+    for (char **name = kmr_ctl_replica_history_others(vm); *name; name++) {
         struct kmr_ctl_replica_history other = {};
 
         if (QUIETLY(kmr_ctl_replica_history_read(*name, &other)) != 0 ||
             !shares_image(&other, domain)) {
             continue;
         }
-        if (other.meta.vm == vm) {
-            TRY(take(history, *name));
-            *ret_former = *name;
-            return 0;
+        if (other.meta.vm == kmr_replica_id(domain->uuid)) {
+            found.own = other;
+            break;
         }
         if (other.meta.outdated && !other.meta.open) {
-            stale = other;
+            found.stale = other;
         }
+    }
+    return found;
+}
+
+kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
+                                       const struct kmr_ctl_domain *domain,
+                                       const char **ret_former)
+{
+    *ret_former = NULL;
+    if (history->meta.vm == kmr_replica_id(domain->uuid)) {
+        return 0;
+    }
+    struct relatives found = find_relatives(history->vm, domain);
+
+    if (found.own.exists) {
+        TRY(take(history, found.own.vm));
+        *ret_former = found.own.vm;
+        return 0;
     }
     /* A history without a UUID may still be this VM's own. */
     if (history->meta.vm != 0) {
         TRY(kmr_ctl_replica_history_set_aside(history, domain));
     }
     /* A new UUID makes a stale replica no better. Its VM keeps the file. */
-    if (stale.exists && !history->exists) {
-        stale.vm = history->vm;
-        *history = stale;
+    if (found.stale.exists && !history->exists) {
+        found.stale.vm = history->vm;
+        *history = found.stale;
     }
     return 0;
+}
+
+void kmr_ctl_replica_history_preview(struct kmr_ctl_replica_history *history,
+                                     const struct kmr_ctl_domain *domain)
+{
+    if (history->meta.vm == kmr_replica_id(domain->uuid)) {
+        return;
+    }
+    struct relatives found = find_relatives(history->vm, domain);
+
+    if (found.own.exists) {
+        *history = found.own;
+    } else if (!history->exists ||
+               (history->meta.vm != 0 && is_of_other_images(history, domain))) {
+        *history = found.stale;
+    }
 }
 
 /* ---- A restore ---- */

@@ -86,6 +86,10 @@ kmr_err kmr_ctl_replica_history_follow(struct kmr_ctl_replica_history *history,
                                        const struct kmr_ctl_domain *domain,
                                        const char **ret_former);
 
+/* Replaces `history` by what that function would give, but changes no file. */
+void kmr_ctl_replica_history_preview(struct kmr_ctl_replica_history *history,
+                                     const struct kmr_ctl_domain *domain);
+
 /*
  * Marks the local replica of `vm` before this process overwrites an image. It
  * cannot boot until kmr_ctl_replica_history_end_restore(). With `whole`, all

@@ -188,9 +188,10 @@ static const char *only_node(const struct kmr_ctl_effect *effect,
 static const char *find_source_obstacle(struct kmr_ctl_boot_source source,
                                         const char *node)
 {
-    if (source.origin && !g_str_equal(source.origin, node)) {
-        return kmr_ctl_text("the first boot must be on the origin, %s",
-                            source.origin);
+    auto blocked = KMR_INFO_FIND(source.blocked, node, node);
+
+    if (blocked) {
+        return blocked->obstacle;
     }
     return source.pair ? find_data_obstacle(source.pair, node) : NULL;
 }
@@ -216,6 +217,7 @@ static void add_hosts(struct kmr_ctl_boot *boot,
     const char *only = only_node(boot->effect, pair);
     auto source = kmr_ctl_boot_source_find(evidence, boot->effect);
 
+    boot->needs_choice = source.needs_choice;
     if (only) {
         add_host(boot, evidence->cluster, source, only);
         return;

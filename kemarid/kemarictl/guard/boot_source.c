@@ -1,124 +1,235 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Asks the hosts whether a VM has run before. See boot_source.h. */
+/* Predicts which replicas kemarid would boot. See boot_source.h. */
 #include "kemarictl/guard/boot_source.h"
 
+#include <unistd.h>
+
+#include "core/replica_boot.h"
+#include "core/text.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/disk/replica_history.h"
+#include "kemarictl/disk/replica_inspect.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/nodes.h"
-#include "kemarictl/vm/records.h"
 #include "kemarictl/vm/task.h"
+#include "state/replicajson.h"
 
-/* A node replies whether it has a replica of the domain with this `uuid`. */
-#define HISTORY_REQUEST(X, OPTIONAL) \
-    X(vm, TEXT)                      \
-    X(uuid, TEXT)
-#define HISTORY_REPLY(X, OPTIONAL) \
-    X(any_name, BOOL)              \
-    X(this_name, BOOL)
-KMR_CTL_TASK(history, HISTORY_REQUEST, HISTORY_REPLY, .name = "has-history",
+/* ---- One host's replica ---- */
+
+/* `has_run` says that the domain `xml` has run there under its present name. */
+#define INSPECT_REQUEST(X, OPTIONAL) X(xml, TEXT)
+#define INSPECT_REPLY(X, OPTIONAL) \
+    X(replica, JSON)               \
+    X(has_run, BOOL)
+KMR_CTL_TASK(inspect, INSPECT_REQUEST, INSPECT_REPLY, .name = "inspect-replica",
              .since = KMR_CTL_SINCE_0_4);
 
-static kmr_err history_run(const struct history_request *request,
-                           struct history_reply *reply)
+/* A missing TPM state image is left out, because kemarid would create it. */
+static kmr_err add_tpm_image(struct kmr_ctl_domain *domain)
 {
-    reply->any_name = kmr_ctl_records_is_history_of(request->vm, request->uuid);
-    reply->this_name = kmr_ctl_records_has_uuid(request->vm, request->uuid);
+    kmr_domxml_tpm_add_image(domain->root, NULL, true);
+    TRY(kmr_ctl_domain_refresh(domain));
+    if (domain->tpm_image && domain->tpm_image->path &&
+        access(domain->tpm_image->path, F_OK) != 0) {
+        kmr_xml_drop(domain->tpm_image->element);
+    }
+    return kmr_ctl_domain_refresh(domain);
+}
+
+static kmr_err inspect_run(const struct inspect_request *request,
+                           struct inspect_reply *reply)
+{
+    struct kmr_replica replica = { .images = KMR_IMAGES_UNUSABLE };
+    struct kmr_ctl_inspection inspection = {};
+    struct kmr_ctl_replica_history history = {};
+    struct kmr_ctl_domain *domain = NULL;
+
+    TRY(kmr_ctl_domain_parse(request->xml, "the domain XML", &domain));
+    TRY(kmr_ctl_replica_history_read(domain->vm, &history));
+    replica.defined_vm = kmr_replica_id(domain->uuid);
+    reply->has_run = history.meta.vm == replica.defined_vm;
+
+    kmr_ctl_replica_history_preview(&history, domain);
+    replica.meta = history.meta;
+    inspection.recorded = history.images;
+    TRY(add_tpm_image(domain));
+    TRY(kmr_ctl_replica_images_of(domain, &inspection.found));
+    QUIETLY(kmr_ctl_replica_inspect(&inspection, &replica));
+    reply->replica = kmr_ctl_keep_json(kmr_replica_to_json(&replica));
     return 0;
 }
 
-/* Sums up the replies. Returns true if each online host has given one. */
-static bool ask_hosts(const struct kmr_ctl_cluster *cluster,
-                      const struct history_request *request,
-                      struct history_reply *sum)
+/* ---- The core's rule ---- */
+
+/* What is known about a VM that is about to boot */
+struct candidate {
+    const char *xml;
+    const char *origin; /* or NULL */
+    bool is_defined_now;
+    struct inspect_answer **answers; /* of the online hosts */
+};
+
+/* Returns what kemarid on the host `own` would say, if it had no record. */
+static enum kmr_blocker ask_core(const struct kmr_ctl_cluster *cluster,
+                                 const struct candidate *vm,
+                                 const struct inspect_answer *own)
+{
+    g_autofree struct kmr_pair *pair = g_new0(struct kmr_pair, 1);
+    size_t count = 0;
+
+    kmr_text_set(pair->node, KMR_NODE_MAX, own->node);
+    kmr_text_set(pair->disks.origin, KMR_NODE_MAX, vm->origin);
+    pair->disks.replica = kmr_replica_from_json(own->reply.replica);
+    pair->consensus.online = (unsigned)kmr_info_count(cluster->status->nodes);
+    pair->consensus.nodes =
+        (unsigned)kmr_info_count(kmr_ctl_nodes_all(cluster->config));
+    KMR_INFO_EACH(answer, vm->answers) {
+        if (answer != own && count < KMR_PEERS_MAX) {
+            struct kmr_peer *peer = &pair->peers[count++];
+
+            kmr_text_set(peer->node, KMR_NODE_MAX, answer->node);
+            peer->present = true;
+            peer->replica = kmr_replica_from_json(answer->reply.replica);
+        }
+    }
+    return kmr_replica_boot_blocker(pair);
+}
+
+static const char *explain_origin(const char *origin)
+{
+    return kmr_ctl_text("the first boot must be on the origin, %s", origin);
+}
+
+/* Returns the obstacle that `blocker` is, or NULL. */
+static const char *explain(const struct candidate *vm, enum kmr_blocker blocker)
+{
+    /* For a stored definition, boot_hosts.c names the missing file. */
+    if (!kmr_blocker_is_data_error(blocker) ||
+        (blocker == KMR_BLOCKER_UNUSABLE && !vm->is_defined_now)) {
+        return NULL;
+    }
+    return blocker == KMR_BLOCKER_NOT_ORIGIN ? explain_origin(vm->origin)
+                                             : kmr_blocker_text(blocker);
+}
+
+/* Lists no host unless all have answered, since each replica can matter. */
+static struct kmr_ctl_boot_source compare_replicas(
+    const struct kmr_ctl_cluster *cluster, const struct candidate *vm)
+{
+    struct kmr_ctl_boot_source source = {};
+
+    KMR_INFO_EACH(answer, vm->answers) {
+        if (answer->err) {
+            return source;
+        }
+    }
+    KMR_INFO_EACH(answer, vm->answers) {
+        enum kmr_blocker blocker = ask_core(cluster, vm, answer);
+        struct kmr_ctl_boot_host host = { answer->node, explain(vm, blocker) };
+
+        if (host.obstacle) {
+            KMR_CTL_APPEND_COPY(source.blocked, host);
+            source.needs_choice |= blocker != KMR_BLOCKER_NOT_ORIGIN &&
+                                   blocker != KMR_BLOCKER_NODE_OFFLINE;
+        }
+    }
+    return source;
+}
+
+/* A hasty guard asks no host. But one without data boots only as the origin. */
+static struct kmr_ctl_boot_host **assume_first_boot(
+    const struct kmr_info_pair *pair, const char **hosts, const char *origin)
+{
+    struct kmr_ctl_boot_host **blocked = NULL;
+
+    KMR_INFO_EACH(node, hosts) {
+        auto replica =
+            KMR_INFO_FIND(pair->replicated_disks.replicas, node, node);
+        struct kmr_ctl_boot_host host = { node, explain_origin(origin) };
+
+        if (!g_str_equal(node, origin) && (!replica || replica->empty)) {
+            KMR_CTL_APPEND_COPY(blocked, host);
+        }
+    }
+    return blocked;
+}
+
+/* ---- The choice of the rule ---- */
+
+/* Takes the definition from the plan, or else from the CIB. */
+static kmr_err identify(const struct kmr_ctl_evidence *evidence,
+                        const char *name, struct candidate *vm)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *stored = NULL;
+    auto define = kmr_ctl_plan_find(evidence->plan, KMR_CTL_DEFINE, name);
+
+    if (define) {
+        vm->xml = define->xml;
+        vm->origin = define->origin;
+        vm->is_defined_now = true;
+        return 0;
+    }
+    TRY(kmr_ctl_definition_get(evidence->cluster->config, name, &stored));
+    vm->xml = kmr_ctl_text("%s", stored->xml);
+    if (stored->storage == KMR_CTL_STORAGE_REPLICATED && stored->origin) {
+        vm->origin = kmr_ctl_text("%s", stored->origin);
+    }
+    return 0;
+}
+
+static const char **list_online_hosts(const struct kmr_ctl_cluster *cluster,
+                                      const char *name)
 {
     const char **online = NULL;
-    struct history_answer **answers = NULL;
 
-    KMR_INFO_EACH(node, kmr_ctl_nodes_hosts(cluster->config, request->vm)) {
+    KMR_INFO_EACH(node, kmr_ctl_nodes_hosts(cluster->config, name)) {
         if (kmr_info_contains(cluster->status->nodes, node)) {
             KMR_CTL_APPEND(online, node);
         }
     }
-    bool complete =
-        QUIETLY(KMR_CTL_CALL_EACH(history, online, request, &answers)) == 0;
-
-    KMR_INFO_EACH(answer, answers) {
-        complete &= answer->err == 0;
-        sum->any_name |= answer->reply.any_name;
-        sum->this_name |= answer->reply.this_name;
-    }
-    return complete;
-}
-
-/* Infers the replies from the status. A name is rarely given to another VM. */
-static struct history_reply guess(const struct kmr_info_pair *pair,
-                                  const char *origin)
-{
-    struct history_reply likely = { .this_name = true };
-
-    KMR_INFO_EACH(replica, pair->replicated_disks.replicas) {
-        likely.any_name |=
-            !replica->empty && g_strcmp0(replica->node, origin) != 0;
-    }
-    return likely;
-}
-
-/* Gets the UUID with which `vm` boots, and a stored definition's origin. */
-static kmr_err identify(const struct kmr_ctl_evidence *evidence, const char *vm,
-                        const char **ret_uuid, const char **ret_origin)
-{
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *stored = NULL;
-    auto define = kmr_ctl_plan_find(evidence->plan, KMR_CTL_DEFINE, vm);
-    struct kmr_ctl_domain *domain = NULL;
-
-    if (define) {
-        TRY(kmr_ctl_domain_parse(define->xml, vm, &domain));
-        *ret_uuid = domain->uuid;
-        return 0;
-    }
-    TRY(kmr_ctl_definition_get(evidence->cluster->config, vm, &stored));
-    *ret_uuid = kmr_ctl_text("%s", stored->domain->uuid);
-    if (stored->storage == KMR_CTL_STORAGE_REPLICATED && stored->origin) {
-        *ret_origin = kmr_ctl_text("%s", stored->origin);
-    }
-    return 0;
+    return online;
 }
 
 struct kmr_ctl_boot_source kmr_ctl_boot_source_find(
     const struct kmr_ctl_evidence *evidence,
     const struct kmr_ctl_effect *effect)
 {
-    const struct kmr_info_pair *pair =
-        kmr_ctl_evidence_pair(evidence, effect->vm);
+    const struct kmr_ctl_cluster *cluster = evidence->cluster;
+    auto pair = kmr_ctl_evidence_pair(evidence, effect->vm);
     bool has_record = kmr_info_count(pair->replicated_disks.current) > 0;
-    struct history_request request = { .vm = effect->vm };
-    struct history_reply found = {};
     struct kmr_ctl_boot_source source = {};
-    const char *origin = NULL;
+    struct candidate vm = {};
 
     if (effect->node) {
         return source;
     }
     if (has_record &&
-        kmr_ctl_vm_resource_primitive(evidence->cluster->config, effect->vm)) {
+        (evidence->hasty ||
+         kmr_ctl_vm_resource_primitive(cluster->config, effect->vm))) {
         source.pair = pair;
         return source;
     }
-    if (QUIETLY(identify(evidence, effect->vm, &request.uuid, &origin)) != 0 ||
-        (!has_record && !origin)) {
+    /* Only replicated disks have an origin. */
+    if (QUIETLY(identify(evidence, effect->vm, &vm)) != 0 || !vm.origin) {
         return source;
     }
-    bool complete = true;
+    const char **hosts = list_online_hosts(cluster, effect->vm);
+    struct inspect_request request = { .xml = vm.xml };
 
     if (evidence->hasty) {
-        found = guess(pair, origin);
-    } else {
-        complete = ask_hosts(evidence->cluster, &request, &found);
+        source.blocked = assume_first_boot(pair, hosts, vm.origin);
+        return source;
+    }
+    QUIETLY(KMR_CTL_CALL_EACH(inspect, hosts, &request, &vm.answers));
+    if (!has_record) {
+        return compare_replicas(cluster, &vm);
     }
     /* A record outlives its resource, so it may be that of an earlier VM. */
-    if (has_record && found.this_name) {
-        source.pair = pair;
-    } else if (!has_record && complete && !found.any_name) {
-        source.origin = origin;
+    KMR_INFO_EACH(answer, vm.answers) {
+        if (answer->reply.has_run) {
+            source.pair = pair;
+        }
     }
     return source;
 }

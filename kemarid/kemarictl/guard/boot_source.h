@@ -3,20 +3,19 @@
 #define KMR_KEMARICTL_GUARD_BOOT_SOURCE_H
 
 /*
- * Finds out by which rule kemarid will choose the replica that boots
- * (core/replica_boot.h). Once a VM has run, its ownership record decides.
- * Before that, only the origin may boot.
+ * Finds out from which replicas kemarid would boot a VM. Once the VM has run,
+ * its ownership record decides. Without a record, kemarid compares the hosts'
+ * replicas, but only after the resource is enabled. So this module inspects
+ * them as kemarid will, and applies the core's own rule (core/replica_boot.h).
  */
 
 #include "kemarictl/guard/evidence.h"
 
-/*
- * At most one member is set. None is if the plan itself provides the data, or
- * if only a comparison of the replicas' histories can tell.
- */
+/* Neither member is set if the plan itself provides the data. */
 struct kmr_ctl_boot_source {
-    const struct kmr_info_pair *pair; /* Its ownership record decides. */
-    const char *origin;               /* the node of a first boot */
+    const struct kmr_info_pair *pair;   /* if its ownership record decides */
+    struct kmr_ctl_boot_host **blocked; /* else the hosts that may not boot */
+    bool needs_choice; /* One of those is blocked by what a replica has. */
 };
 
 /* `effect` is a BOOT or a RESTART. This may ask the hosts. */

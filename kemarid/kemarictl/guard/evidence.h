@@ -27,6 +27,7 @@ struct kmr_ctl_boot {
     const struct kmr_ctl_domain *domain; /* the stored one, if it was read */
     const char *obstacle;                /* one that all hosts have, or NULL */
     struct kmr_ctl_boot_host **hosts;
+    bool needs_choice; /* Without a record, the replicas contradict. */
     const struct kmr_ctl_fate *fate; /* NULL if the scheduler was not asked */
     const char *constraint;          /* ID of one against the boot, or NULL */
     /* What that constraint waits for, with advice, or NULL. */

@@ -17,9 +17,10 @@ void kmr_ctl_plan_add(struct kmr_ctl_plan *plan,
                       const struct kmr_ctl_effect *effect)
 {
     struct kmr_ctl_effect *copy = keep(plan, g_memdup2(effect, sizeof(*copy)));
-    const char **texts[] = { &copy->vm,   &copy->node,   &copy->path,
-                             &copy->text, &copy->xml,    &copy->replaces,
-                             &copy->heir, &copy->option, &copy->refusal };
+    const char **texts[] = { &copy->vm,    &copy->node,   &copy->path,
+                             &copy->text,  &copy->xml,    &copy->replaces,
+                             &copy->heir,  &copy->option, &copy->refusal,
+                             &copy->origin };
 
     /* A text may point into kemarid's status, which the next refresh frees. */
     for (size_t i = 0; i < G_N_ELEMENTS(texts); i++) {

@@ -48,8 +48,9 @@
 struct kmr_ctl_effect {
     enum kmr_ctl_effect_kind kind;
     const char *vm, *node, *path;
-    const char *text; /* its line in the preview, in place of the usual one */
-    const char *xml;  /* the domain */
+    const char *text;   /* its line in the preview, in place of the usual one */
+    const char *xml;    /* the domain */
+    const char *origin; /* of a DEFINE with replicated disks */
 
     /* Makes the whole change in a copy of <configuration>, and nothing else. */
     kmr_err (*edit)(xmlNode *config, const void *data);

@@ -88,16 +88,16 @@ static const char *advise_on_change(const struct kmr_ctl_evidence *evidence,
                                     const char *vm)
 {
     auto disks = &kmr_ctl_evidence_pair(evidence, vm)->replicated_disks;
-    bool defines = kmr_ctl_plan_find(evidence->plan, KMR_CTL_DEFINE, vm);
+    const char *first = kmr_ctl_plan_find(evidence->plan, KMR_CTL_DEFINE, vm)
+                            ? "define it without --start, and "
+                            : "";
 
     KMR_INFO_EACH(replica, disks->replicas) {
         if (replica->changed && !replica->empty &&
             kmr_info_contains(disks->current, replica->node)) {
             return kmr_ctl_text("\nTo boot it with that change, %srun on %s: "
                                 "kemarictl force-boot %s",
-                                defines ? "define it without --start, and "
-                                        : "",
-                                replica->node, vm);
+                                first, replica->node, vm);
         }
     }
     return "";
@@ -119,6 +119,12 @@ static const char *list_hosts(const struct kmr_ctl_evidence *evidence,
     }
     if (boot->effect->kind != KMR_CTL_BOOT || boot->effect->node) {
         return text;
+    }
+    if (boot->needs_choice) {
+        return kmr_ctl_text("%s\nTo boot one host's images, move those of the "
+                            "others aside, and run on that host: kemarictl "
+                            "define FILE --start",
+                            text);
     }
     return kmr_ctl_text("%s%s", text, advise_on_change(evidence, vm));
 }

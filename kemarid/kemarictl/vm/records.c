@@ -111,7 +111,7 @@ bool kmr_ctl_records_has_history(const char *vm)
     return access(kmr_ctl_replica_history_path(vm), F_OK) == 0;
 }
 
-bool kmr_ctl_records_has_uuid(const char *vm, const char *uuid)
+static bool has_uuid(const char *vm, const char *uuid)
 {
     struct kmr_ctl_replica_history history;
 
@@ -122,11 +122,11 @@ bool kmr_ctl_records_has_uuid(const char *vm, const char *uuid)
 bool kmr_ctl_records_is_history_of(const char *vm, const char *uuid)
 {
     for (char **name = kmr_ctl_replica_history_others(vm); *name; name++) {
-        if (kmr_ctl_records_has_uuid(*name, uuid)) {
+        if (has_uuid(*name, uuid)) {
             return true;
         }
     }
-    return kmr_ctl_records_has_uuid(vm, uuid);
+    return has_uuid(vm, uuid);
 }
 
 /* Returns true if a disk that the history describes may still exist. */

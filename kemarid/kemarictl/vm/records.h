@@ -25,9 +25,6 @@ kmr_err kmr_ctl_records_check_nodes(const struct kmr_ctl_vm *vm);
 /* Returns true if this node has the history of a replica of `vm`. */
 bool kmr_ctl_records_has_history(const char *vm);
 
-/* Returns true if that history is of the domain with this UUID. */
-bool kmr_ctl_records_has_uuid(const char *vm, const char *uuid);
-
 /* Returns true if it has one of the domain with this UUID, under any name. */
 bool kmr_ctl_records_is_history_of(const char *vm, const char *uuid);
 

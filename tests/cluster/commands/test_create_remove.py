@@ -197,6 +197,23 @@ def test_no_boot_is_promised_from_a_released_replica(guest):
     remove(guest)
 
 
+def test_no_boot_is_promised_from_replicas_that_contradict(guest):
+    """No ownership record is left, and the newest replica was changed."""
+    create(guest)
+    node = guest.wait_running()
+    guest.kemarictl(node, "stop")
+    guest.kemarictl(node, "undefine")
+    for each in ledger.NODES:
+        guest.qemu_io(each, "write 32M 4k")
+    command = f"define {guest.xml} --start"
+    assert_kemarictl(node, command, 1, "move those of the others aside")
+    for other in pair.others(node):
+        guest.file(other).unlink()
+    assert_kemarictl(node, command, 0, "is protected")
+    assert guest.ledger_on(guest.wait_running()) == guest.ledger
+    remove(guest)
+
+
 def test_no_first_boot_is_promised_without_the_origin(guest):
     guest.define()
     guest.install("node1")
