@@ -51,6 +51,7 @@ static kmr_err inspect_run(const struct inspect_request *request,
     reply->has_run = history.meta.vm == replica.defined_vm;
 
     kmr_ctl_replica_history_preview(&history, domain);
+    kmr_ctl_replica_images_recover_stamps(history.images);
     replica.meta = history.meta;
     inspection.recorded = history.images;
     TRY(add_tpm_image(domain));
@@ -82,8 +83,7 @@ static enum kmr_blocker ask_core(const struct kmr_ctl_cluster *cluster,
     kmr_text_set(pair->disks.origin, KMR_NODE_MAX, vm->origin);
     pair->disks.replica = kmr_replica_from_json(own->reply.replica);
     pair->consensus.online = (unsigned)kmr_info_count(cluster->status->nodes);
-    pair->consensus.nodes =
-        (unsigned)kmr_info_count(kmr_ctl_nodes_all(cluster->config));
+    pair->consensus.nodes = (unsigned)kmr_info_count(cluster->status->members);
     KMR_INFO_EACH(answer, vm->answers) {
         if (answer != own && count < KMR_PEERS_MAX) {
             struct kmr_peer *peer = &pair->peers[count++];

@@ -103,7 +103,18 @@ static const char *advise_on_change(const struct kmr_ctl_evidence *evidence,
     return "";
 }
 
-/* Explains why no host is able, with a line for the obstacle of each. */
+/* Returns a line for each host, none of which is able. */
+static const char *list_obstacles(const struct kmr_ctl_boot *boot)
+{
+    const char *text = "";
+
+    KMR_INFO_EACH(host, boot->hosts) {
+        text = kmr_ctl_text("%s\n  %s: %s", text, host->node, host->obstacle);
+    }
+    return text;
+}
+
+/* Explains why no host is able, and what would help. */
 static const char *list_hosts(const struct kmr_ctl_evidence *evidence,
                               const struct kmr_ctl_boot *boot)
 {
@@ -114,17 +125,14 @@ static const char *list_hosts(const struct kmr_ctl_evidence *evidence,
             : kmr_ctl_text("no host is ready for it; see: kemarictl status %s",
                            vm);
 
-    KMR_INFO_EACH(host, boot->hosts) {
-        text = kmr_ctl_text("%s\n  %s: %s", text, host->node, host->obstacle);
-    }
+    text = kmr_ctl_text("%s%s", text, list_obstacles(boot));
     if (boot->effect->kind != KMR_CTL_BOOT || boot->effect->node) {
         return text;
     }
     if (boot->needs_choice) {
-        return kmr_ctl_text("%s\nTo boot one host's images, move those of the "
-                            "others aside, and run on that host: kemarictl "
-                            "define FILE --start",
-                            text);
+        return kmr_ctl_text("%s\nTo choose a replica, define it without "
+                            "--start, and run: kemarictl start %s",
+                            text, vm);
     }
     return kmr_ctl_text("%s%s", text, advise_on_change(evidence, vm));
 }
@@ -174,6 +182,27 @@ static const char *find_obstacle(const struct kmr_ctl_evidence *evidence,
     return find_scheduler_obstacle(boot);
 }
 
+/*
+ * force-boot makes the choice, but kemarid knows a VM only once its resource
+ * has started. So the guard must let that start happen.
+ */
+static bool awaits_choice(const struct kmr_ctl_evidence *evidence,
+                          const struct kmr_ctl_boot *boot)
+{
+    return boot->needs_choice && !kmr_ctl_boot_hosts_able(boot) &&
+           !find_vm_obstacle(evidence, boot) && !boot->obstacle &&
+           !kmr_ctl_plan_find(evidence->plan, KMR_CTL_DEFINE, boot->effect->vm);
+}
+
+static const char *describe_choice(const struct kmr_ctl_boot *boot)
+{
+    const char *vm = boot->effect->vm;
+
+    return kmr_ctl_text("WARNING: the boot of %s waits until you run, on the "
+                        "node with the right data: kemarictl force-boot %s%s",
+                        vm, vm, list_obstacles(boot));
+}
+
 void kmr_ctl_rule_boot(const struct kmr_ctl_evidence *evidence,
                        struct kmr_ctl_ruling *ruling)
 {
@@ -182,7 +211,9 @@ void kmr_ctl_rule_boot(const struct kmr_ctl_evidence *evidence,
         const char *obstacle = find_obstacle(evidence, boot);
         bool runs = *kmr_ctl_evidence_pair(evidence, vm)->primary.node;
 
-        if (obstacle) {
+        if (awaits_choice(evidence, boot)) {
+            KMR_CTL_REMARK(ruling, .text = describe_choice(boot));
+        } else if (obstacle) {
             KMR_CTL_REMARK(ruling, .err = -EBUSY,
                            .text = kmr_ctl_text("%s %s: %s", vm,
                                                 runs ? "could not boot again"

@@ -205,11 +205,13 @@ def test_no_boot_is_promised_from_replicas_that_contradict(guest):
     guest.kemarictl(node, "undefine")
     for each in ledger.NODES:
         guest.qemu_io(each, "write 32M 4k")
-    command = f"define {guest.xml} --start"
-    assert_kemarictl(node, command, 1, "move those of the others aside")
-    for other in pair.others(node):
-        guest.file(other).unlink()
-    assert_kemarictl(node, command, 0, "is protected")
+    define = f"define {guest.xml} --disks=replicated"
+    assert_kemarictl(node, f"{define} --start", 1, "define it without --start")
+    assert_kemarictl(node, define, 0)
+    assert "waits until you run" in pair.output(
+        node, f"timeout 20 kemarictl start {guest.name}")
+    guest.wait("to wait for a choice", lambda: guest.status()["waits_for"])
+    guest.kemarictl(node, "force-boot", "--accept-data-loss")
     assert guest.ledger_on(guest.wait_running()) == guest.ledger
     remove(guest)
 

@@ -83,7 +83,8 @@ def check_boot(step, boot, world):
 def check_promise(step, output, world):
     """The command has succeeded, or has changed something."""
     is_hindered = step.interruption or step.rival and step.rival.name == "stop"
-    if PROMISE.search(output) and not is_hindered:
+    awaits_choice = "waits until you run" in output
+    if PROMISE.search(output) and not is_hindered and not awaits_choice:
         assert world.guest, \
             f"broken promise: the guest does not run after `{step.command}`"
 
