@@ -100,6 +100,15 @@ static void test_pages_without_a_shadow_are_sent_whole(void **state)
     assert_true(predict(setup, sample).bytes_per_s.likely > 30 * shadowed);
 }
 
+/* Returns the link's bytes for each second of the guest's unprotected work. */
+static double traffic(struct kmr_ctl_cost_setup setup,
+                      struct kmr_ctl_cost_sample sample)
+{
+    struct kmr_ctl_cost cost = predict(setup, sample);
+
+    return cost.bytes_per_s.likely / cost.speed.likely;
+}
+
 static void test_bulk_input_crosses_at_most_once(void **state)
 {
     const double rate = 100 * MIB;
@@ -110,17 +119,16 @@ static void test_bulk_input_crosses_at_most_once(void **state)
     upload.received_bytes_per_s = rate;
     upload.fresh_bytes_per_s = 3 * rate;
     upload.fresh_pages_per_s = 3 * rate / 4096;
-    assert_in_range(predict(server, upload).bytes_per_s.likely, rate,
-                    1.4 * rate);
+    assert_in_range(traffic(server, upload), rate, 1.4 * rate);
 
     scan.read_bytes_per_s = scan.fresh_bytes_per_s = rate;
     scan.fresh_pages_per_s = rate / 4096;
     scan.reads_per_s = rate / MIB;
-    assert_true(predict(server, scan).bytes_per_s.likely < 0.15 * rate);
+    assert_true(traffic(server, scan) < 0.15 * rate);
     shared.replicated = false;
-    assert_true(predict(shared, scan).bytes_per_s.likely > 0.8 * rate);
+    assert_true(traffic(shared, scan) > 0.8 * rate);
     scan.reads_per_s = rate / 4096;
-    assert_true(predict(server, scan).bytes_per_s.likely > 0.8 * rate);
+    assert_true(traffic(server, scan) > 0.8 * rate);
 }
 
 static void test_one_client_suffers_and_many_do_not(void **state)
