@@ -29,7 +29,10 @@ admin_epoch="0" have-quorum="1"><configuration><crm_config>
 <rsc_location id="e" rsc="export" node="{export}" score="10"/>
 <rsc_order id="f" first="export" then="vm0-clone" kind="{kind}"/>
 </constraints></configuration><status/></cib>"""
-EMPTY_CIB = "echo '<cib><configuration/><status/></cib>'"
+EMPTY_CIB = """echo '<cib><configuration><crm_config>
+<cluster_property_set id="cib-bootstrap-options">
+<nvpair id="a" name="no-quorum-policy" value="freeze"/>
+</cluster_property_set></crm_config></configuration><status/></cib>'"""
 NODE = """<node id="{0}" uname="node{0}"><instance_attributes id="g{0}">
 <nvpair id="h{0}" name="master-vm0" value="{1}"/>
 </instance_attributes></node>"""
