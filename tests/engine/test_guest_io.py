@@ -10,9 +10,9 @@ import pytest
 from kmrtest.engine import image
 from kmrtest.engine.faulty_disk import FAIL, HANG, ScriptedDisk
 from kmrtest.engine.qtest import poll
-from kmrtest.engine.replicated import (BLOCK, BUFFER, BUFFERS, DISCARD, FLUSH,
-                                       IN, MIB, OUT, SECTOR, SIZE, USED, Vm,
-                                       fill, read, two_nodes)
+from kmrtest.engine.replicated import (BLOCK, BUFFERS, DISCARD, FLUSH, IN, MIB,
+                                       OUT, SECTOR, SIZE, USED, Vm, fill, read,
+                                       two_nodes)
 from kmrtest.engine.vmconfig import BIOS, FLASH_ADDRESS, FLASH_SIZE
 
 pytestmark = pytest.mark.parallel
@@ -106,12 +106,13 @@ def test_write_from_the_buffer_of_a_pending_read(qemu):
     a, b = two_nodes(qemu)
     fill(a, 0, MIB)
     with ScriptedDisk.attach(a) as disk:
-        # The block layer splits the read, and its second half hangs.
-        a.use_blkdebug(f"max-transfer={BUFFER // 2}")
+        # The block layer splits the read, and its second half hangs. A larger
+        # one may be mirrored, and then fills the buffer only at its end.
+        a.use_blkdebug(f"max-transfer={BLOCK}")
         vm = Vm(a)
         vm.protect(b)
         disk.set_rule(f"[ $1 = pread -a $at -gt 0 ] && {HANG}")
-        vm.submit((IN, 0, BUFFER))
+        vm.submit((IN, 0, 2 * BLOCK))
         disk.wait_hung()
         vm.submit((OUT, 8 * MIB, BLOCK), first_slot=1, source=BUFFERS)
         poll("the write to complete", lambda: a.bus("readw", USED + 2))
