@@ -375,16 +375,20 @@ def test_doctor_repeats_no_private_text(cluster, settings_file, fake_command):
 
 # ---- Unfinished operations
 
+def advice_on_record(record):
+    """Stores the record of an operation on vm0, and returns the VM's status."""
+    run("cibadmin", "--create", "--scope=resources", "--xml-text",
+        "<template id='kemari-operation-vm0' class='ocf' provider='kemari' "
+        f"type='vm' description='{quote(record)}'/>")
+    return " ".join(kemarictl("status", "vm0", status=None).split())
+
+
 @cases("now", stopped=DOWN | replicas("node1"), running={})
 def test_demotion_is_finished_where_the_data_is(cluster, now):
     """It began on node2, which has lost the guest since."""
     cluster(pair(**now))
-    record = quote("8\nsite demote\nnode2\n\nkemarictl site demote vm0")
-    run("cibadmin", "--create", "--scope=resources", "--xml-text",
-        "<template id='kemari-operation-vm0' class='ocf' provider='kemari' "
-        f"type='vm' description='{record}'/>")
-    assert "to finish it, on node1: kemarictl site demote" in " ".join(
-        kemarictl("status", "vm0", status=None).split())
+    assert "to finish it, on node1: kemarictl site demote" in advice_on_record(
+        "8\nsite demote\nnode2\n\nkemarictl site demote vm0")
     assert "to finish it, on node1" in kemarictl("drain", "node1", "--dry-run",
                                                  status=1)
 
@@ -392,9 +396,5 @@ def test_demotion_is_finished_where_the_data_is(cluster, now):
 @cases("now", stopped=DOWN | replicas("node1"), running=replicas("node1"))
 def test_restore_without_a_marker_follows_the_data(cluster, now):
     cluster(pair(**now))
-    record = quote("4\nrestore\nnode2\n\nkemarictl restore vm0 /backup")
-    run("cibadmin", "--create", "--scope=resources", "--xml-text",
-        "<template id='kemari-operation-vm0' class='ocf' provider='kemari' "
-        f"type='vm' description='{record}'/>")
-    assert "to finish it, on node1: kemarictl restore" in " ".join(
-        kemarictl("status", "vm0", status=None).split())
+    assert "to finish it, on node1: kemarictl restore" in advice_on_record(
+        "4\nrestore\nnode2\n\nkemarictl restore vm0 /backup")

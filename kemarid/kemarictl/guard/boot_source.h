@@ -11,7 +11,7 @@
 
 #include "kemarictl/guard/evidence.h"
 
-/* Neither member is set if the plan itself provides the data. */
+/* No member is set if the plan provides the data, or if nothing is known. */
 struct kmr_ctl_boot_source {
     const struct kmr_info_pair *pair;   /* if its ownership record decides */
     struct kmr_ctl_boot_host **blocked; /* else the hosts that may not boot */
