@@ -473,6 +473,35 @@ def test_rescue_replaces_no_file():
     assert images() == INTACT
 
 
+def test_rescue_keeps_an_earlier_copy():
+    run_guest()
+    earlier = Path(f"{A}.rescued")
+    earlier.write_text("earlier")
+    with open(A, "rb") as file:
+        C.rename(A)
+        assert Path(rescue(file)).read_bytes() == file.read()
+    assert earlier.read_text() == "earlier"
+
+
+def test_rescue_creates_directories_but_follows_no_planted_link():
+    top, elsewhere = A.parent / "top", A.parent / "elsewhere"
+    image = top / "below/image"
+    image.parent.mkdir(parents=True)
+    elsewhere.mkdir()
+    image.write_bytes(b"x" * 4096)
+    define(vda=image, vdb=B)
+    run_guest()
+    with open(image, "rb") as file:
+        shutil.rmtree(top)
+        top.symlink_to(elsewhere)
+        os.lchown(top, 1, 1)
+        assert "symbolic link" in rescue(file, status=1)
+        assert not list(elsewhere.iterdir())
+        top.unlink()
+        assert rescue(file) == str(image)
+        assert image.read_bytes() == file.read()
+
+
 def test_rescue_without_space_leaves_nothing():
     run_guest()
     write(A, b"x" * 2 * MIB)

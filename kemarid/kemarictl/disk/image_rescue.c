@@ -64,54 +64,102 @@ static kmr_err check_room(const char *directory, const struct stat *file)
     return 0;
 }
 
+/*
+ * Opens the directory `path`, and creates it if it was deleted with the image.
+ * Returns a descriptor, or -errno. g_mkdir_with_parents() would follow a link
+ * that another user has planted.
+ */
+static int open_directory(const char *path)
+{
+    g_autofree char *above = g_path_get_dirname(path);
+    g_autofree char *name = g_path_get_basename(path);
+    KMR_CTL_FD_AUTO int parent = -1;
+    int fd = kmr_safepath_open(path, O_RDONLY | O_DIRECTORY);
+
+    if (fd != -ENOENT || g_str_equal(above, path)) {
+        return fd;
+    }
+    parent = open_directory(above);
+    if (parent < 0) {
+        return parent;
+    }
+    if ((mkdirat(parent, name, 0755) != 0 && errno != EEXIST) ||
+        fsync(parent) != 0) {
+        return -errno;
+    }
+    return kmr_safepath_open(path, O_RDONLY | O_DIRECTORY);
+}
+
+/* Makes `to` a durable copy of `file`. Returns false, with errno, if not. */
+static bool fill(int from, const struct stat *file, int to)
+{
+    if (!copy_data(from, to) || ftruncate(to, file->st_size) != 0) {
+        return false;
+    }
+    return fchown(to, file->st_uid, file->st_gid) == 0 &&
+           fchmod(to, file->st_mode & ACCESSPERMS) == 0 && fsync(to) == 0;
+}
+
+/* Names the file `fd` in `directory`: `path`, or else with a free suffix. */
+static kmr_err link_copy(int fd, int directory, const char *path,
+                         const char **ret_path)
+{
+    const char *candidate = kmr_ctl_text("%s", path);
+
+    for (unsigned taken = 0;; taken++) {
+        g_autofree char *name = g_path_get_basename(candidate);
+
+        if (linkat(AT_FDCWD, KMR_CTL_FD_PATH(fd), directory, name,
+                   AT_SYMLINK_FOLLOW) == 0) {
+            break;
+        }
+        if (errno != EEXIST) {
+            return kmr_ctl_error_file("create", candidate, -errno);
+        }
+        candidate = taken ? kmr_ctl_text("%s.rescued.%u", path, taken)
+                          : kmr_ctl_text("%s.rescued", path);
+    }
+    if (fsync(directory) != 0) {
+        return kmr_ctl_error_file("create", candidate, -errno);
+    }
+    *ret_path = candidate;
+    return 0;
+}
+
 /* The copy has no name until it is complete, and replaces no file. */
 static kmr_err copy_to(int from, const struct stat *file, const char *path,
                        const char **ret_path)
 {
     g_autofree char *parent = g_path_get_dirname(path);
-    g_autofree char *name = g_path_get_basename(path);
-    KMR_CTL_FD_AUTO int directory = -1, to = -1;
-    const char *suffix = "";
+    KMR_CTL_FD_AUTO int directory = open_directory(parent), to = -1;
 
-    g_mkdir_with_parents(parent, 0755);
-    directory = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
     if (directory < 0) {
         return kmr_ctl_error_file("open", parent, directory);
     }
     TRY(check_room(parent, file));
     to = openat(directory, ".", O_WRONLY | O_TMPFILE | O_CLOEXEC, 0600);
-    if (to < 0 || !copy_data(from, to) || ftruncate(to, file->st_size) != 0 ||
-        fchown(to, file->st_uid, file->st_gid) != 0 ||
-        fchmod(to, file->st_mode & ACCESSPERMS) != 0 || fsync(to) != 0) {
+    if (to < 0 || !fill(from, file, to)) {
         return kmr_ctl_error_file("write", path, -errno);
     }
-    if (faccessat(directory, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0) {
-        suffix = ".rescued";
-    }
-    *ret_path = kmr_ctl_text("%s%s", path, suffix);
-    if (linkat(AT_FDCWD, KMR_CTL_FD_PATH(to), directory,
-               kmr_ctl_text("%s%s", name, suffix), AT_SYMLINK_FOLLOW) != 0 ||
-        fsync(directory) != 0) {
-        return kmr_ctl_error_file("create", *ret_path, -errno);
-    }
-    return 0;
+    return link_copy(to, directory, path, ret_path);
 }
 
 /*
- * Returns where the deleted file `fd` belongs. If `path` is a dangling link,
- * the kernel says that, so whoever owns the link cannot choose the place.
+ * Returns where the deleted file `fd` belongs: at `path`, unless that is a
+ * dangling link. Its owner could have redirected such a link, so the file's
+ * former name is then taken from /proc.
  */
 static const char *find_place(int fd, const char *path)
 {
     g_autofree char *former = g_file_read_link(KMR_CTL_FD_PATH(fd), NULL);
+    bool dangles = g_file_test(path, G_FILE_TEST_IS_SYMLINK) &&
+                   !g_file_test(path, G_FILE_TEST_EXISTS);
 
-    if (!g_file_test(path, G_FILE_TEST_IS_SYMLINK) ||
-        g_file_test(path, G_FILE_TEST_EXISTS) || !former ||
-        !g_str_has_suffix(former, DELETED)) {
-        return path;
+    if (dangles && former && g_str_has_suffix(former, DELETED)) {
+        return kmr_ctl_text("%.*s", (int)(strlen(former) - strlen(DELETED)),
+                            former);
     }
-    return kmr_ctl_text("%.*s", (int)(strlen(former) - strlen(DELETED)),
-                        former);
+    return path;
 }
 
 kmr_err kmr_ctl_image_rescue(const char *vm, const char *name, const char *from,
@@ -120,6 +168,7 @@ kmr_err kmr_ctl_image_rescue(const char *vm, const char *name, const char *from,
     KMR_CTL_FD_AUTO int fd = open(from, O_RDONLY | O_CLOEXEC);
     struct kmr_ctl_replica_history history = {};
     struct kmr_ctl_image *image;
+    const char *copy = NULL;
     struct stat file;
 
     *ret_path = NULL;
@@ -129,6 +178,7 @@ kmr_err kmr_ctl_image_rescue(const char *vm, const char *name, const char *from,
     if (file.st_nlink > 0) {
         return 0;
     }
+    /* The lock lasts until the scratch scope ends. */
     TRY(kmr_ctl_replica_history_lock(vm, LOCK_TIMEOUT_MS, &history));
     image = kmr_ctl_replica_images_find(history.images, name);
     if (!history.meta.open || !image ||
@@ -142,13 +192,13 @@ kmr_err kmr_ctl_image_rescue(const char *vm, const char *name, const char *from,
     if (fstat(fd, &file) != 0) {
         return kmr_ctl_error_file("access", from, -errno);
     }
-    TRY(copy_to(fd, &file, find_place(fd, image->path), ret_path));
+    TRY(copy_to(fd, &file, find_place(fd, image->path), &copy));
     /* The history keeps the definition's path, if that leads to the copy. */
-    if (kmr_imagewatch_stat(image->path).id ==
-        kmr_imagewatch_stat(*ret_path).id) {
-        *ret_path = kmr_ctl_text("%s", image->path);
+    if (kmr_imagewatch_stat(image->path).id == kmr_imagewatch_stat(copy).id) {
+        copy = kmr_ctl_text("%s", image->path);
     }
-    kmr_ctl_replica_images_stamp_at(image, *ret_path,
-                                    kmr_imagewatch_stat(*ret_path), true);
+    kmr_ctl_replica_images_stamp_at(image, copy, kmr_imagewatch_stat(copy),
+                                    true);
+    *ret_path = copy;
     return kmr_ctl_replica_history_save(&history);
 }
