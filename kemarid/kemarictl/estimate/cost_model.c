@@ -80,13 +80,15 @@ struct curve {
     double x[KMR_CTL_COST_POINTS], y[KMR_CTL_COST_POINTS];
 };
 
+enum unit { IN_PAGES, IN_BYTES };
+
 /*
  * A word that changes twice is sent once. So a longer epoch has no fewer
  * changes, and no more for each second. The last two loops raise each point at
  * which noise breaks one of these rules.
  */
 static struct curve curve_of(const struct kmr_ctl_cost_sample *sample,
-                             bool bytes)
+                             enum unit unit)
 {
     struct curve curve = { 0 };
 
@@ -96,7 +98,8 @@ static struct curve curve_of(const struct kmr_ctl_cost_sample *sample,
         if (point->probes > 0 && point->interval_s > 0) {
             curve.x[curve.count] = point->interval_s / point->probes;
             curve.y[curve.count++] =
-                (bytes ? point->bytes : point->pages) / point->probes;
+                (unit == IN_BYTES ? point->bytes : point->pages) /
+                point->probes;
         }
     }
     for (size_t i = curve.count; i > 1; i--) {
@@ -368,8 +371,8 @@ static struct cycle settle(const struct kmr_ctl_cost_setup *setup,
                            const struct kmr_ctl_cost_sample *sample,
                            double factor)
 {
-    const struct guest guest = { setup, sample, curve_of(sample, false),
-                                 curve_of(sample, true), factor };
+    const struct guest guest = { setup, sample, curve_of(sample, IN_PAGES),
+                                 curve_of(sample, IN_BYTES), factor };
     struct cycle cycle = { .epoch_s = 1e-3, .speed = 1 };
 
     for (int i = 0; i < ROUNDS; i++) {
@@ -463,23 +466,23 @@ static void add_memory(const struct kmr_ctl_cost_setup *setup,
                                      setup->memory_bytes + buffers, most };
 }
 
-/*
- * `cost->cause` is what limits the speed. If the guest is fast enough even in
- * the worst case, only doubts about the link remain as a cause.
- */
+/* If a guest is fast enough at worst, only doubts about the link remain. */
 static void set_verdict(const struct kmr_ctl_cost_setup *setup,
+                        struct cycle likely, struct cycle slowest,
                         struct kmr_ctl_cost *cost)
 {
-    if (cost->speed.likely < SPEED_MIN) {
+    if (likely.speed < SPEED_MIN) {
+        cost->cause = likely.limit;
         cost->verdict = KMR_CTL_COST_UNSUITABLE;
         return;
     }
-    if (cost->speed.low >= SPEED_MIN) {
+    if (cost->speed.low < SPEED_MIN) {
+        cost->cause = slowest.limit;
+    } else if (cost->bytes_per_s.high > setup->link_bytes_per_s) {
+        cost->cause = KMR_CTL_COST_LINK;
+    } else {
         cost->cause =
             setup->link_measured ? KMR_CTL_COST_NONE : KMR_CTL_COST_UNMEASURED;
-        if (cost->bytes_per_s.high > setup->link_bytes_per_s) {
-            cost->cause = KMR_CTL_COST_LINK;
-        }
     }
     cost->verdict = cost->cause == KMR_CTL_COST_NONE ? KMR_CTL_COST_SUITABLE
                                                      : KMR_CTL_COST_DOUBTFUL;
@@ -522,7 +525,6 @@ struct kmr_ctl_cost kmr_ctl_cost_model_predict(
         cost.bytes_per_s.low /= COMPRESSION_BEST;
     }
     add_memory(setup, &mean, &cost);
-    cost.cause = likely.speed < SPEED_MIN ? likely.limit : slowest.limit;
-    set_verdict(setup, &cost);
+    set_verdict(setup, likely, slowest, &cost);
     return cost;
 }

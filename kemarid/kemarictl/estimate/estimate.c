@@ -126,7 +126,8 @@ static void add_link(struct estimate *estimate,
 }
 
 /* Measures up to `links_max` links, and runs the model. */
-static void predict(struct estimate *estimate, const GArray *samples,
+static void predict(struct estimate *estimate,
+                    const struct kmr_ctl_cost_sample *samples, size_t count,
                     bool replicated, size_t links_max)
 {
     const struct kmr_ctl_observation *guest = &estimate->observation;
@@ -136,7 +137,6 @@ static void predict(struct estimate *estimate, const GArray *samples,
     unsigned nic_mbit =
         kmr_links_mbit(estimate->nics, kmr_links_choose(estimate->nics, 0));
     struct kmr_ctl_prediction *prediction = &estimate->prediction;
-    const struct kmr_ctl_cost_sample *all = (const void *)samples->data;
 
     prediction->setup = (struct kmr_ctl_cost_setup){
         .kvm = guest->kvm,
@@ -164,15 +164,15 @@ static void predict(struct estimate *estimate, const GArray *samples,
             add_link(estimate, member, nic_mbit);
         }
     }
-    prediction->samples = samples->len;
-    prediction->mean = kmr_ctl_cost_model_mean(all, samples->len);
+    prediction->samples = count;
+    prediction->mean = kmr_ctl_cost_model_mean(samples, count);
     prediction->cost =
-        kmr_ctl_cost_model_predict(&prediction->setup, all, samples->len);
+        kmr_ctl_cost_model_predict(&prediction->setup, samples, count);
 }
 
 /* Appends samples for `seconds`, but at least one. */
-static kmr_err watch(const struct estimate *estimate, unsigned seconds,
-                     size_t pages, bool shows_progress, GArray *samples)
+static kmr_err watch(const struct kmr_ctl_observation *guest, unsigned seconds,
+                     bool shows_progress, GArray *samples)
 {
     uint64_t began_ms = kmr_now_ms(), total_ms = seconds * 1000ull;
     uint64_t passed_ms = 0;
@@ -186,7 +186,7 @@ static kmr_err watch(const struct estimate *estimate, unsigned seconds,
                                      passed_ms * 100 / total_ms,
                                      (total_ms - passed_ms) / 1000);
         }
-        TRY(kmr_ctl_observation_sample(&estimate->observation, pages, &sample));
+        TRY(kmr_ctl_observation_sample(guest, SAMPLE_PAGES, &sample));
         g_array_append_val(samples, sample);
         passed_ms = kmr_now_ms() - began_ms;
         if (passed_ms < next_ms) {
@@ -197,22 +197,18 @@ static kmr_err watch(const struct estimate *estimate, unsigned seconds,
     return 0;
 }
 
-static GArray *new_samples(void)
-{
-    return g_array_new(false, false, sizeof(struct kmr_ctl_cost_sample));
-}
-
 void kmr_ctl_estimate_briefly(const char *vm, bool replicated)
 {
     ESTIMATE_AUTO struct estimate estimate = { 0 };
-    g_autoptr(GArray) samples = new_samples();
+    struct kmr_ctl_cost_sample sample;
 
     if (begin(&estimate, vm) != 0 ||
-        watch(&estimate, 0, BRIEF_PAGES, false, samples) != 0) {
+        kmr_ctl_observation_sample(&estimate.observation, BRIEF_PAGES,
+                                   &sample) != 0) {
         printf("Estimate: none, because %s\n", kmr_ctl_last_error());
         return;
     }
-    predict(&estimate, samples, replicated, BRIEF_LINKS);
+    predict(&estimate, &sample, 1, replicated, BRIEF_LINKS);
     kmr_ctl_prediction_print_briefly(&estimate.prediction);
 }
 
@@ -249,7 +245,8 @@ static int estimate_main(const struct kmr_ctl_args *args)
         duration ? kmr_ctl_timestamp_duration_s(duration, DURATION_MAX_S)
                  : DEFAULT_S;
     ESTIMATE_AUTO struct estimate estimate = { 0 };
-    g_autoptr(GArray) samples = new_samples();
+    g_autoptr(GArray) samples =
+        g_array_new(false, false, sizeof(struct kmr_ctl_cost_sample));
 
     if (seconds == 0) {
         fputs("kemarictl: estimate needs a duration from 1s to 24h, such as "
@@ -259,12 +256,12 @@ static int estimate_main(const struct kmr_ctl_args *args)
     }
     /* The domain is checked twice, because it may get a standby meanwhile. */
     if (check_domain(vm) != 0 || begin(&estimate, vm) != 0 ||
-        watch(&estimate, seconds, SAMPLE_PAGES, args->format == KMR_CTL_TEXT,
+        watch(&estimate.observation, seconds, args->format == KMR_CTL_TEXT,
               samples) != 0 ||
         check_domain(vm) != 0) {
         return kmr_ctl_error_report(-EIO);
     }
-    predict(&estimate, samples,
+    predict(&estimate, (const void *)samples->data, samples->len,
             kmr_ctl_storage_mode_choose(estimate.observation.domain) ==
                 KMR_CTL_STORAGE_REPLICATED,
             SIZE_MAX);

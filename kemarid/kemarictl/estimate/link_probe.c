@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The peer listens as a standby would, and accepts only a key that is made for
- * this probe. It acknowledges each message with one byte.
+ * Times messages to a peer, which listens as a standby would, accepts only a
+ * key that is made for this probe, and acknowledges each message with one byte.
  *
  * Filling the link would delay the checkpoints of protected VMs. So the largest
  * message occupies it for a few milliseconds, like a checkpoint, and each is
@@ -31,6 +31,8 @@
 #define PAUSE_MAX_US 100000 /* After a longer one, TCP would start slowly. */
 #define BURSTS_MAX_US 3000000
 
+enum { RECEIVE = false, SEND = true };
+
 /*
  * The task "link" runs twice. Without a key, the peer only replies where it
  * will listen. With one, it runs on both nodes at once: `peer` listens, and
@@ -57,15 +59,15 @@ static kmr_err acknowledge_all(struct kmr_ctl_tls_channel *channel,
     for (;;) {
         uint32_t size = 0;
 
-        TRY(kmr_ctl_tls_channel_pass(channel, false, (char *)&size,
+        TRY(kmr_ctl_tls_channel_pass(channel, RECEIVE, (char *)&size,
                                      sizeof(size)));
         size = GUINT32_FROM_BE(size);
         if (size < sizeof(size) || size > BURST_MAX_BYTES) {
             return 0;
         }
-        TRY(kmr_ctl_tls_channel_pass(channel, false, buffer,
+        TRY(kmr_ctl_tls_channel_pass(channel, RECEIVE, buffer,
                                      size - sizeof(size)));
-        TRY(kmr_ctl_tls_channel_pass(channel, true, buffer, 1));
+        TRY(kmr_ctl_tls_channel_pass(channel, SEND, buffer, 1));
     }
 }
 
@@ -77,8 +79,8 @@ static kmr_err exchange(struct kmr_ctl_tls_channel *channel, char *buffer,
     uint64_t began_us = kmr_now_us();
 
     memcpy(buffer, &header, sizeof(header));
-    TRY(kmr_ctl_tls_channel_pass(channel, true, buffer, size));
-    TRY(kmr_ctl_tls_channel_pass(channel, false, buffer, 1));
+    TRY(kmr_ctl_tls_channel_pass(channel, SEND, buffer, size));
+    TRY(kmr_ctl_tls_channel_pass(channel, RECEIVE, buffer, 1));
     *ret_us = MAX(kmr_now_us() - began_us, 1);
     return 0;
 }
@@ -96,7 +98,7 @@ static int compare(const void *left, const void *right)
  * link. The shortest try of each size counts.
  */
 static kmr_err measure_rate(struct kmr_ctl_tls_channel *channel, char *buffer,
-                            uint64_t trip_us, double *ret_bytes_per_s)
+                            uint64_t trip_us, long long *ret_bytes_per_s)
 {
     uint64_t end_us = kmr_now_us() + BURSTS_MAX_US, busy_us = 0;
     double rate = 0;
@@ -116,7 +118,7 @@ static kmr_err measure_rate(struct kmr_ctl_tls_channel *channel, char *buffer,
             g_usleep(MIN((us - MIN(us, trip_us)) * PAUSE_FACTOR, PAUSE_MAX_US));
         }
     }
-    *ret_bytes_per_s = rate;
+    *ret_bytes_per_s = (long long)rate;
     return 0;
 }
 
@@ -124,18 +126,16 @@ static kmr_err measure(struct kmr_ctl_tls_channel *channel, char *buffer,
                        struct link_reply *reply)
 {
     uint64_t trips_us[PINGS];
-    double bytes_per_s = 0;
 
     for (int i = 0; i < PINGS; i++) {
         g_usleep(PING_PAUSE_US);
         TRY(exchange(channel, buffer, PING_BYTES, &trips_us[i]));
     }
     qsort(trips_us, PINGS, sizeof(*trips_us), compare);
-    TRY(measure_rate(channel, buffer, trips_us[0], &bytes_per_s));
+    TRY(measure_rate(channel, buffer, trips_us[0], &reply->bytes_per_s));
     reply->round_trip_us = (long long)trips_us[PINGS / 2];
-    reply->bytes_per_s = (long long)bytes_per_s;
     /* The size 0 tells the peer that the probe is over. */
-    return kmr_ctl_tls_channel_pass(channel, true, (char *)&(uint32_t){ 0 },
+    return kmr_ctl_tls_channel_pass(channel, SEND, (char *)&(uint32_t){ 0 },
                                     sizeof(uint32_t));
 }
 

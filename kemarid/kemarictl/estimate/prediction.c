@@ -5,8 +5,6 @@
 #include <math.h>
 #include <stdio.h>
 
-#include <glib.h>
-
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/scratch.h"
 
@@ -50,14 +48,15 @@ static const struct {
  */
 static const char *digits(double value)
 {
-    int decimals = value >= 0.995 ? 1 : 2;
-    double step = value < 100 ? 0 : pow(10, floor(log10(value)) - 1);
+    if (value >= 100) {
+        double step = pow(10, floor(log10(value)) - 1);
 
-    if (value >= 9.95 || value < 0.005) {
-        decimals = 0;
+        return kmr_ctl_text("%.0f", round(value / step) * step);
     }
-    return kmr_ctl_text("%.*f", decimals,
-                        step > 0 ? round(value / step) * step : value);
+    if (value >= 9.95 || value < 0.005) {
+        return kmr_ctl_text("%.0f", value);
+    }
+    return kmr_ctl_text("%.*f", value >= 0.995 ? 1 : 2, value);
 }
 
 static struct kmr_ctl_cost_range slowdown(const struct kmr_ctl_cost *cost)

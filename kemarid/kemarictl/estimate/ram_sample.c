@@ -202,15 +202,14 @@ static int read_pages(const struct sampler *sampler, const uint64_t *addresses,
                       size_t count, char *buffer)
 {
     for (size_t i = 0, run; i < count; i += run) {
-        ssize_t done;
-
         run = 1;
         while (i + run < count &&
                addresses[i + run] == addresses[i] + run * PAGE) {
             run++;
         }
-        done = pread(sampler->memory, buffer + i * PAGE, run * PAGE,
-                     (off_t)addresses[i]);
+        ssize_t done = pread(sampler->memory, buffer + i * PAGE, run * PAGE,
+                             (off_t)addresses[i]);
+
         if ((size_t)done != run * PAGE) {
             return done < 0 ? -errno : -ESRCH;
         }
@@ -252,24 +251,31 @@ static void note_page(struct sampler *sampler, size_t index, const char *data)
     }
 }
 
-/* Scans the next few pages. Returns their number, or -errno. */
-static int scan_batch(struct sampler *sampler, size_t first)
+/*
+ * Returns the end of the batch that begins at `first`: the pages that one read
+ * of the page map covers. If they are far apart, each one is read alone.
+ */
+static size_t batch_end(const struct sampler *sampler, size_t first)
 {
-    uint64_t base = page_at(sampler, first)->address, entries[SPAN_PAGES];
-    uint64_t remote[BATCH_PAGES] = { 0 };
-    size_t end = first + 1, count = 0, bytes;
+    uint64_t base = page_at(sampler, first)->address;
+    size_t end = first + 1;
 
-    /*
-     * A batch has the pages that one read of the page map covers. If they are
-     * far apart, each one is read alone.
-     */
     while (end < MIN(first + BATCH_PAGES, sampler->pages->len) &&
            sampler->stride * BATCH_PAGES <= SPAN_PAGES &&
            page_at(sampler, end)->address - base < SPAN_PAGES * PAGE) {
         end++;
     }
-    bytes = ((page_at(sampler, end - 1)->address - base) / PAGE + 1) *
-            sizeof(*entries);
+    return end;
+}
+
+/* Asks the page map which pages of a batch are resident, and hashes those. */
+static int scan_batch(struct sampler *sampler, size_t first, size_t end)
+{
+    uint64_t base = page_at(sampler, first)->address, entries[SPAN_PAGES];
+    uint64_t resident[BATCH_PAGES] = { 0 };
+    size_t span = (page_at(sampler, end - 1)->address - base) / PAGE + 1;
+    size_t bytes = span * sizeof(*entries), count = 0;
+
     if (pread(sampler->pagemap, entries, bytes,
               (off_t)(base / PAGE * sizeof(*entries))) != (ssize_t)bytes) {
         return -ESRCH;
@@ -280,16 +286,16 @@ static int scan_batch(struct sampler *sampler, size_t first)
         page->changed = false;
         page->present = entries[(page->address - base) / PAGE] & PRESENT;
         if (page->present) {
-            remote[count++] = page->address;
+            resident[count++] = page->address;
         }
     }
-    TRY(read_pages(sampler, remote, count, sampler->after));
+    TRY(read_pages(sampler, resident, count, sampler->after));
     for (size_t i = first, done = 0; i < end; i++) {
         if (page_at(sampler, i)->present) {
             note_page(sampler, i, sampler->after + done++ * PAGE);
         }
     }
-    return (int)(end - first);
+    return 0;
 }
 
 /* Gets the time at which the average page was read. */
@@ -299,13 +305,9 @@ static int scan(struct sampler *sampler, uint64_t *ret_time_us)
     uint64_t cpu_us = kmr_clock_us(CLOCK_THREAD_CPUTIME_ID);
 
     sampler->fresh_copies = sampler->fresh_bytes = 0;
-    for (size_t i = 0; i < sampler->pages->len;) {
-        int count = scan_batch(sampler, i);
-
-        if (count < 0) {
-            return count;
-        }
-        i += (size_t)count;
+    for (size_t first = 0, end; first < sampler->pages->len; first = end) {
+        end = batch_end(sampler, first);
+        TRY(scan_batch(sampler, first, end));
     }
     sampler->scan_cpu_us += kmr_clock_us(CLOCK_THREAD_CPUTIME_ID) - cpu_us;
     sampler->scan_us += kmr_now_us() - began_us;
@@ -348,7 +350,6 @@ static int probe(struct sampler *sampler, const uint64_t *pages, size_t count,
                  double weight, uint64_t interval_us,
                  struct kmr_ctl_cost_sample *sample)
 {
-    struct kmr_ctl_cost_point *point;
     uint64_t began_us = kmr_now_us(), first_us, second_us;
 
     TRY(read_pages(sampler, pages, count, sampler->before));
@@ -357,7 +358,8 @@ static int probe(struct sampler *sampler, const uint64_t *pages, size_t count,
     began_us = kmr_now_us();
     TRY(read_pages(sampler, pages, count, sampler->after));
     second_us = (began_us + kmr_now_us()) / 2;
-    point = point_for(sample, second_us - first_us);
+    struct kmr_ctl_cost_point *point = point_for(sample, second_us - first_us);
+
     point->probes++;
     point->interval_s += (double)(second_us - first_us) / 1e6;
     for (size_t at = 0; at < count * PAGE; at += PAGE) {
@@ -482,9 +484,8 @@ int kmr_ctl_ram_sample(pid_t pid, uint64_t memory_bytes, size_t pages,
         .stride = (memory_bytes / PAGE + pages - 1) / pages,
     };
 
-    if (memory < 0 || pagemap < 0) {
-        return memory < 0 ? memory : pagemap;
-    }
+    TRY(MIN(memory, 0));
+    TRY(MIN(pagemap, 0));
     TRY(find_regions(pid, memory_bytes, regions));
     /* Page faults would distort the probes. */
     sampler.copies = mmap(NULL, BUFFER_BYTES, PROT_READ | PROT_WRITE,
