@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Resolves the names of images. See alias.h. */
+/*
+ * Gives an image keys, which are texts that do not depend on how it is named: a
+ * device's WWID or number, a file's inode, or an export's addresses and name.
+ */
 #include "kemarictl/disk/alias.h"
 
 #include <limits.h>
@@ -21,7 +24,7 @@
 
 struct lookup {
     char name[PATH_MAX];
-    char result[PATH_MAX]; /* It begins as a copy of the name. */
+    char result[PATH_MAX]; /* It stays equal to the name after a failure. */
 };
 
 /* The storage or the name server of another VM must not block the caller. */
@@ -95,7 +98,7 @@ static const char *key_of(const char *device)
 
 /* ---- Files ---- */
 
-/* The result is "MAJOR:MINOR" for a device, to which a file adds its inode. */
+/* The result is "MAJ:MIN", or for a file "MAJ:MIN INODE/[MISSING-NAME]". */
 static void find_inode(void *data)
 {
     struct lookup *lookup = data;

@@ -73,8 +73,8 @@ kmr_err kmr_ctl_backup_image_write(const struct kmr_ctl_backup_image *image,
     g_autofree char *link = NULL;
     KMR_CTL_FD_AUTO int fd = create_file(image->path, name);
     KMR_CTL_DIGEST_LIST_AUTO struct kmr_ctl_digest_list *known = NULL;
-    struct kmr_ctl_chain below,
-        top = { .name = file, .format = "qcow2", .fd = fd };
+    struct kmr_ctl_chain top = { .name = file, .format = "qcow2", .fd = fd };
+    struct kmr_ctl_chain below;
     bool has_list = true;
 
     TRY(MIN(fd, 0));
@@ -90,7 +90,7 @@ kmr_err kmr_ctl_backup_image_write(const struct kmr_ctl_backup_image *image,
         g_autofree char *parent =
             g_canonicalize_filename(image->parent, image->path);
 
-        /* Without lists, the images are read, and the chain gets no more. */
+        /* If the parent has no list, it is read, and this image gets none. */
         has_list = QUIETLY(kmr_ctl_backup_image_digests(parent, image->target,
                                                         &known)) == 0;
     }

@@ -365,7 +365,9 @@ static GStrv list_expired(const char *store, GStrv names, unsigned keep,
             has_label(store, names[i])) {
             need_parent(needed, store, names, i);
             if (keep > 0 && kmr_ctl_backup_store_is_full(names[i])) {
-                keep -= !verify || is_intact(store, newest ? newest : names[i]);
+                if (!verify || is_intact(store, newest ? newest : names[i])) {
+                    keep--;
+                }
                 g_clear_pointer(&newest, g_free);
             }
         } else {

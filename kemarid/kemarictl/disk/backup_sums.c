@@ -74,6 +74,11 @@ static kmr_err add_sum(GString *sums, const char *directory, const char *name)
     return err;
 }
 
+static const char *file_of(const char *line)
+{
+    return line + DIGEST_LENGTH + strlen("  ");
+}
+
 /*
  * Gets the lines of the backup's checksums, and its parent's path or NULL. The
  * parent's line comes first and the domain's last, which reveals a truncation.
@@ -97,8 +102,7 @@ static kmr_err read_sums(const char *path, GStrv *ret_lines, char **ret_parent)
         return kmr_ctl_fail(-EBADMSG, "%s/" SUMS " is damaged", path);
     }
     char **lines = kmr_ctl_split(g_strchomp(text), "\n");
-    g_autofree char *link =
-        g_path_get_dirname(lines[0] + DIGEST_LENGTH + strlen("  "));
+    g_autofree char *link = g_path_get_dirname(file_of(lines[0]));
     g_autofree char *parent = full ? NULL : g_canonicalize_filename(link, path);
 
     /* A parent is older, so a chain has no cycle. */
@@ -117,11 +121,6 @@ kmr_err kmr_ctl_backup_sums_parent(const char *path, char **ret_parent)
     return read_sums(path, &lines, ret_parent);
 }
 
-static const char *file_of(const char *line)
-{
-    return line + DIGEST_LENGTH + strlen("  ");
-}
-
 static kmr_err verify_line(const char *path, const char *line)
 {
     g_autoptr(GString) sum = g_string_new("");
@@ -135,28 +134,28 @@ static kmr_err verify_line(const char *path, const char *line)
     return 0;
 }
 
-/* Returns 0 after an error. An open file has its server's present times. */
-static int64_t changed_ns(const char *path, const char *name, bool content)
+/* The file is opened, because it then has its server's present times. */
+static bool get_status(const char *path, const char *name, struct stat *ret)
 {
     KMR_CTL_FD_AUTO int fd = QUIETLY(kmr_ctl_root_dir_open(path, name));
-    struct stat status;
 
-    if (fd < 0 || fstat(fd, &status) != 0) {
-        return 0;
-    }
-    struct timespec time = content ? status.st_mtim : status.st_ctim;
+    return fd >= 0 && fstat(fd, ret) == 0;
+}
 
+static int64_t to_ns(struct timespec time)
+{
     return MIN(time.tv_sec, G_MAXUINT32) * INT64_C(1000000000) + time.tv_nsec;
 }
 
 /* No program can set a ctime, and the checksums are written last. */
 static bool is_untouched_image(const char *path, const char *name)
 {
-    int64_t image_ns = g_str_has_suffix(name, KMR_CTL_BACKUP_IMAGE_SUFFIX)
-                           ? changed_ns(path, name, false)
-                           : 0;
+    struct stat image, sums;
 
-    return image_ns > 0 && image_ns <= changed_ns(path, SUMS, true);
+    return g_str_has_suffix(name, KMR_CTL_BACKUP_IMAGE_SUFFIX) &&
+           get_status(path, name, &image) && to_ns(image.st_ctim) > 0 &&
+           get_status(path, SUMS, &sums) &&
+           to_ns(image.st_ctim) <= to_ns(sums.st_mtim);
 }
 
 kmr_err kmr_ctl_backup_sums_verify(const char *path, bool quick)

@@ -5,8 +5,7 @@
 /*
  * A list has a digest of each cluster that one image of a backup has, so that a
  * comparison need not read the image. Lists are layered like their images, and
- * a cluster that none of them has is zero. backup/README.md has the
- * format.
+ * a cluster that none of them has is zero. backup/README.md has the format.
  *
  * The functions block, and follow error.h.
  */

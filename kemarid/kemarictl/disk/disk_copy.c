@@ -278,15 +278,17 @@ static kmr_err read_next(struct side *from, struct kmr_ctl_disk_range *rest,
     struct run *run = &chunk->run;
 
     *run = (struct run){ rest->start, rest->end, .is_hole = true };
-    for (; run->start < MIN(run->end, from->bytes);
-         run->start = MIN(round_down(from, from->dirty.end), run->end)) {
+    while (run->start < MIN(run->end, from->bytes)) {
         TRY(seek(from, &from->dirty, run->start));
-        if ((from->dirty.flags & STATE_DIRTY) ||
-            round_down(from, from->dirty.end) <= run->start) {
+        uint64_t next = round_down(from, from->dirty.end);
+
+        /* Only whole clusters that are clean can be skipped. */
+        if ((from->dirty.flags & STATE_DIRTY) || next <= run->start) {
             run->end = MIN(run->end, round_up(from->dirty.end));
             TRY(fit_run(from, run));
             break;
         }
+        run->start = MIN(next, run->end);
     }
     rest->start = run->end;
     return run->is_hole ? 0 : read_run(from, run, chunk->data);

@@ -219,7 +219,7 @@ struct kmr_ctl_domain *kmr_ctl_domain_try_foreign(const char *xml)
     KMR_XML_EACH(source, root, "//source[@volume]") {
         resolve_volume(source);
     }
-    kmr_xml_set(root, "type", "kvm");
+    kmr_xml_set(root, "type", "kvm"); /* The parser requires these two. */
     xmlNewChild(root, NULL, BAD_CAST "memory", BAD_CAST "1");
     return kmr_ctl_domain_try(kmr_ctl_keep(kmr_xml_dump(doc, "UTF-8"), g_free));
 }

@@ -21,15 +21,14 @@
 #include "storage/sharedfs.h"
 
 #define BLOCK_BYTES 768u
-#define ERASED 0xff
 #define READS_MAX 8
+
+static const guint8 erased[BLOCK_BYTES] = { [0 ... BLOCK_BYTES - 1] = 0xff };
 
 static char *encode(const guint8 *data, size_t size)
 {
     GString *image = g_string_new(NULL);
-    guint8 erased[BLOCK_BYTES];
 
-    memset(erased, ERASED, sizeof(erased));
     for (size_t at = 0; at < size; at += BLOCK_BYTES) {
         size_t bytes = MIN(BLOCK_BYTES, size - at);
 
@@ -43,14 +42,12 @@ static char *encode(const guint8 *data, size_t size)
     return g_string_free(image, false);
 }
 
-/* The result is longer than the limit if the image is. */
+/* Stops just beyond the size limit, so that the caller sees the excess. */
 static GByteArray *decode(const char *image)
 {
     GByteArray *data = g_byte_array_new();
-    guint8 erased[BLOCK_BYTES];
     const char *end;
 
-    memset(erased, ERASED, sizeof(erased));
     while (data->len <= KMR_CTL_NVRAM_MAX_BYTES &&
            (end = strchr(image, '\n'))) {
         g_autofree char *line = g_strndup(image, (size_t)(end - image));
@@ -121,7 +118,7 @@ static int replace(int directory, const char *name, const GByteArray *data)
     if (fd < 0) {
         return -errno;
     }
-    /* libvirt also gives the file to QEMU's user, unless that is turned off. */
+    /* libvirt may not set the owner, so it is the old file's or directory's. */
     if (fstatat(directory, name, &old, AT_SYMLINK_NOFOLLOW) != 0 &&
         fstat(directory, &old) != 0) {
         return -errno;

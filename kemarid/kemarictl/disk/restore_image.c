@@ -522,20 +522,19 @@ void kmr_ctl_restore_image_free(void *data)
 
 static void remove_unpacked(const char *path)
 {
-    int image = kmr_safepath_open(path, O_PATH);
+    KMR_CTL_FD_AUTO int image = kmr_safepath_open(path, O_PATH);
     g_autofree char *real =
         image >= 0 ? g_file_read_link(KMR_CTL_FD_PATH(image), NULL) : NULL;
     g_autofree char *file =
         g_strconcat(real ? real : path, UNPACKED_SUFFIX, NULL);
     g_autofree char *parent = g_path_get_dirname(file);
     g_autofree char *name = g_path_get_basename(file);
-    int directory = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
+    KMR_CTL_FD_AUTO int directory =
+        kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
 
     if (directory >= 0 && unlinkat(directory, name, 0) == 0) {
         printf("deleted %s\n", file);
     }
-    kmr_ctl_fd_close(&image);
-    kmr_ctl_fd_close(&directory);
 }
 
 void kmr_ctl_restore_image_remove_unpacked(const struct kmr_ctl_domain *domain)

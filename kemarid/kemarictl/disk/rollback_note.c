@@ -26,7 +26,7 @@ static bool is_resynced(const struct kmr_ctl_image *image)
            image->kind == KMR_CTL_IMAGE_BASE;
 }
 
-/* A restore forgets these doubts, so its resync must overwrite their cause. */
+/* A restore forgets what `verify` found, so its resync must compare all. */
 static bool may_have_mismatches(const char *vm)
 {
     json_auto_t *json = json_load_file(kmr_ctl_text(MISMATCHES, vm), 0, NULL);
@@ -112,10 +112,10 @@ json_t *kmr_ctl_rollback_note_new(const struct kmr_ctl_replica_history *history,
     }
     kmr_json_set_u64(note, "peer", rollback->peer);
     kmr_json_set_u64(note, "stamps", stamps);
-    return disks == g_hash_table_size(rollback->written) &&
-                   json_dumpb(note, NULL, 0, JSON_COMPACT) <= NOTE_MAX_BYTES
-               ? note
-               : NULL;
+    bool is_complete = disks == g_hash_table_size(rollback->written);
+    bool fits = json_dumpb(note, NULL, 0, JSON_COMPACT) <= NOTE_MAX_BYTES;
+
+    return is_complete && fits ? note : NULL;
 }
 
 bool kmr_ctl_rollback_note_applies(json_t *note, struct kmr_ctl_image *found)
