@@ -24,6 +24,7 @@
 #include "storage/image.h"
 
 #define SCAN_TIMEOUT_MS 2000u
+#define NOT_RECORDED 0 /* as the kind of the operation's record */
 
 bool kmr_ctl_create_is_new(const struct kmr_ctl_operation *op)
 {
@@ -101,10 +102,7 @@ kmr_err kmr_ctl_create_convert(struct kmr_ctl_operation *op,
 
 /* ---- This node's images ---- */
 
-/*
- * Adds the images that --size creates to `sizes`, and takes their disks out of
- * `domain`.
- */
+/* Moves the disks whose images --size creates from `domain` to `sizes`. */
 static kmr_err list_missing(const struct kmr_ctl_operation *op,
                             struct kmr_ctl_domain *domain, json_t *sizes)
 {
@@ -158,9 +156,7 @@ static struct kmr_ctl_provision provision_of(
     };
 }
 
-/*
- * Sets the sizes of the images that the hosts need, and plans those of --size.
- */
+/* Sets the sizes of the images for the hosts, and plans those of --size. */
 static kmr_err measure(struct kmr_ctl_operation *op,
                        const struct kmr_ctl_definition *new,
                        struct kmr_ctl_provision *provision)
@@ -177,6 +173,15 @@ static kmr_err measure(struct kmr_ctl_operation *op,
     return provision->replicated
                ? kmr_ctl_provision_measure(kmr_ctl_domain_dump(existing), sizes)
                : 0;
+}
+
+/* This trial check adds nothing to the operation's plan. */
+static bool accepts_new_vm(struct kmr_ctl_provision provision)
+{
+    KMR_CTL_PLAN_AUTO struct kmr_ctl_plan unused = {};
+
+    provision.plan = &unused;
+    return QUIETLY(kmr_ctl_provision(&provision)) == 0;
 }
 
 static kmr_err check_hosts(struct kmr_ctl_operation *op,
@@ -200,24 +205,20 @@ static kmr_err check_hosts(struct kmr_ctl_operation *op,
      */
     bool has_history =
         kmr_ctl_records_is_history_of(new->vm, new->domain->uuid);
+    bool has_run = has_history || op->vm.generation > 0;
+    bool starts_afresh = !has_history || accepts_new_vm(provision);
 
-    if (has_history) {
-        KMR_CTL_PLAN_AUTO struct kmr_ctl_plan unused = {};
-
-        provision.plan = &unused;
-        provision.keep_data = QUIETLY(kmr_ctl_provision(&provision)) != 0;
-    }
     /* Only the origin can choose its images over what the records say. */
-    if ((has_history || op->vm.generation > 0) && provision.replicated &&
-        !provision.keep_data && !is_origin_here(op, new)) {
+    if (has_run && starts_afresh && provision.replicated &&
+        !is_origin_here(op, new)) {
         return kmr_ctl_fail(-EREMOTE,
                             "%s has run in this cluster before; to boot the "
                             "images on %s, run this command on %s",
                             new->vm, new->origin, new->origin);
     }
-    /* A kind of 0 means that the operation is not recorded. */
-    op->record.kind = provision.keep_data ? 0 : KMR_CTL_UNFINISHED_CREATE;
+    op->record.kind = starts_afresh ? KMR_CTL_UNFINISHED_CREATE : NOT_RECORDED;
     KMR_CTL_OPERAND_SET(&op->record, all_hosts, "true");
+    provision.keep_data = !starts_afresh;
     provision.plan = &op->plan;
     return kmr_ctl_provision(&provision);
 }
@@ -243,18 +244,17 @@ kmr_err kmr_ctl_create_check(struct kmr_ctl_operation *op,
         TRY(check_hosts(op, new));
     }
     KMR_CTL_PLAN(&op->plan, KMR_CTL_BOOT, .vm = vm->name,
-                 .node = op->record.kind ? new->origin : NULL,
+                 .node = op->record.kind != NOT_RECORDED ? new->origin : NULL,
                  .text = vm->primary[0] ? NULL : "The guest then boots.");
     return 0;
 }
 
 /* ---- The start ---- */
 
-/*
- * Creates the images that the hosts lack. With `keep_data`, an image that has
- * data is no error.
- */
-static kmr_err provide(const struct kmr_ctl_vm *vm, bool keep_data)
+enum old_data { REFUSE_OLD_DATA, KEEP_OLD_DATA };
+
+/* Creates the images that the hosts lack. */
+static kmr_err provide(const struct kmr_ctl_vm *vm, enum old_data old_data)
 {
     struct kmr_ctl_provision provision = provision_of(vm->definition, vm);
 
@@ -262,7 +262,7 @@ static kmr_err provide(const struct kmr_ctl_vm *vm, bool keep_data)
         TRY(kmr_ctl_provision_ask_sizes(&provision));
     }
     provision.apply = true;
-    provision.keep_data = keep_data;
+    provision.keep_data = old_data == KEEP_OLD_DATA;
     return kmr_ctl_provision(&provision);
 }
 
@@ -272,7 +272,7 @@ kmr_err kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm)
     if (vm->resource.enabled) {
         return 0;
     }
-    TRY(provide(vm, false));
+    TRY(provide(vm, REFUSE_OLD_DATA));
     if (g_strcmp0(vm->definition->origin, vm->node) != 0) {
         return 0;
     }
@@ -286,7 +286,7 @@ kmr_err kmr_ctl_create_start(struct kmr_ctl_operation *op)
     op->unfinished = op->await_protection = true;
     TRY(kmr_ctl_vm_load(vm));
     TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION));
-    if (op->record.kind) {
+    if (op->record.kind != NOT_RECORDED) {
         /* Once the definition is stored, the XML is no longer needed. */
         g_snprintf(op->record.finish, sizeof(op->record.finish),
                    "kemarictl start %s", vm->name);
@@ -295,7 +295,7 @@ kmr_err kmr_ctl_create_start(struct kmr_ctl_operation *op)
         TRY(kmr_ctl_create_replicas(vm));
     } else if (!vm->has_resource && vm->generation == 0) {
         /* The VM returns to the replicas that an earlier one has left. */
-        TRY(provide(vm, true));
+        TRY(provide(vm, KEEP_OLD_DATA));
     }
     TRY(kmr_ctl_precondition_provide(&vm->cluster));
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_create,

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Searches this node for the users of a VM's images. See image_users.h. */
+/*
+ * Searches this node for the users of a VM's images. It first notes the images'
+ * identities. Then it follows the backing chains of the files that other
+ * domains use, and last those of all files in the likely directories.
+ */
 #include "kemarictl/define/image_users.h"
 
 #include <errno.h>
@@ -11,101 +15,90 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/domain.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/neighbors.h"
+#include "kemarictl/vm/obstacles.h"
 #include "storage/image.h"
 
 #define POOL_DIR "/run/libvirt/storage"
 #define USED_FILES \
     ".//source/@file | .//source/@dev | os/kernel | os/initrd | os/loader"
 
+/* `seen` and `directories` are sets, of which only the keys matter. */
 struct search {
     const struct kmr_domxml *dom;
     json_t *ours;        /* the paths of the images, by identity */
     json_t *seen;        /* the identities of the other files so far */
     json_t *directories; /* in which overlays are likely */
-    json_t *obstacles;
+    const char **obstacles;
 };
 
-G_GNUC_PRINTF(2, 3)
-static void add_obstacle(struct search *search, const char *format, ...)
-{
-    g_autofree char *text = NULL, *valid = NULL;
-    va_list args;
-
-    va_start(args, format);
-    text = g_strdup_vprintf(format, args);
-    va_end(args);
-    valid = g_utf8_make_valid(text, -1);
-    json_object_set_new(search->obstacles, valid, json_true());
-}
-
-/*
- * Returns the file's identity, to g_free(): its device and inode, or the number
- * of a block device. Returns NULL unless `path` can be an image.
- */
-static char *identity(const char *path)
+/* Returns what is equal for all names of an image, or NULL for other files. */
+static const char *identity(const char *path)
 {
     struct stat status;
 
-    if (stat(path, &status) != 0 ||
-        !(S_ISREG(status.st_mode) || S_ISBLK(status.st_mode))) {
+    if (stat(path, &status) != 0) {
         return NULL;
     }
+    if (S_ISREG(status.st_mode)) {
+        return kmr_ctl_text("%ju:%ju", (uintmax_t)status.st_dev,
+                            (uintmax_t)status.st_ino);
+    }
     return S_ISBLK(status.st_mode)
-               ? g_strdup_printf("%ju", (uintmax_t)status.st_rdev)
-               : g_strdup_printf("%ju:%ju", (uintmax_t)status.st_dev,
-                                 (uintmax_t)status.st_ino);
+               ? kmr_ctl_text("%ju", (uintmax_t)status.st_rdev)
+               : NULL;
 }
 
 /* Returns the backing image that the header of `path` names, or NULL. */
-static char *backing_of(struct search *search, const char *path)
+static const char *backing_of(struct search *search, const char *path)
 {
     g_autofree char *directory = g_path_get_dirname(path);
     struct kmr_qcow2 header;
     int err = kmr_image_qcow2_header(path, &header);
 
     if (err == -ETIMEDOUT || err == -EIO) {
-        add_obstacle(search, "cannot tell whether %s is an overlay: %s", path,
-                     strerror(-err));
+        kmr_ctl_obstacles_add(&search->obstacles,
+                              "cannot tell whether %s is an overlay: %s", path,
+                              strerror(-err));
     }
     if (err || !header.backing[0]) {
         return NULL;
     }
-    return header.backing[0] == '/'
-               ? g_strdup(header.backing)
-               : g_build_filename(directory, header.backing, NULL);
+    if (g_path_is_absolute(header.backing)) {
+        return kmr_ctl_text("%s", header.backing);
+    }
+    return kmr_ctl_keep(g_build_filename(directory, header.backing, NULL),
+                        g_free);
 }
 
 /*
- * Adds an obstacle if `start` or one of its bases is among the VM's images. A
+ * Adds an obstacle if `path` or one of its bases is among the VM's images. A
  * domain's XML need not list the bases, so the headers are read. `user` is NULL
  * for a file that was merely found in a directory, which may be such an image
  * itself.
  */
-static void search_chain(struct search *search, const char *start,
+static void search_chain(struct search *search, const char *path,
                          const char *user)
 {
-    g_autofree char *path = g_strdup(start), *by = g_strdup(user);
-
     while (path) {
-        g_autofree char *id = identity(path);
-        const char *ours = id ? kmr_ctl_json_str(search->ours, id) : "";
-        char *backing;
+        const char *id = identity(path);
 
-        if (*ours && by) {
-            add_obstacle(search, "%s is used by %s", ours, by);
+        if (!id) {
+            return;
         }
-        if (!id || *ours || json_object_get(search->seen, id)) {
+        const char *ours = json_string_value(json_object_get(search->ours, id));
+
+        if (ours && user) {
+            kmr_ctl_obstacles_add(&search->obstacles, "%s is used by %s", ours,
+                                  user);
+        }
+        if (ours || json_object_get(search->seen, id)) {
             return;
         }
         json_object_set_new(search->seen, id, json_true());
-        backing = backing_of(search, path);
-        g_free(by);
-        by = g_strconcat("the overlay ", path, NULL);
-        g_free(path);
-        path = backing;
+        user = kmr_ctl_text("the overlay %s", path);
+        path = backing_of(search, path);
     }
 }
 
@@ -118,12 +111,13 @@ static void search_neighbor(struct search *search,
         return;
     }
     if (!domain) {
-        add_obstacle(search, "%s", neighbor->doubt);
+        kmr_ctl_obstacles_add(&search->obstacles, "%s", neighbor->doubt);
         return;
     }
     /* The UUID leads to the TPM's state. */
     if (strcmp(domain->uuid, kmr_domxml_uuid(search->dom)) == 0) {
-        add_obstacle(search, "%s has the VM's UUID", neighbor->title);
+        kmr_ctl_obstacles_add(&search->obstacles, "%s has the VM's UUID",
+                              neighbor->title);
     }
     search_chain(search, domain->nvram, neighbor->title);
     KMR_XML_EACH(file, domain->root, USED_FILES) {
@@ -175,17 +169,14 @@ static void search_directories(struct search *search)
 
 static bool has_entry(const char *directory, const char *name)
 {
-    g_autofree char *path = g_build_filename(directory, name, NULL);
-
-    return access(path, F_OK) == 0;
+    return access(kmr_ctl_text("%s/%s", directory, name), F_OK) == 0;
 }
 
-/*
- * Notes one of the VM's images, and checks for a backup or a process using it.
- */
+/* Notes an image of the VM, and checks for a backup or a process using it. */
 static void add_image(struct search *search, const char *path)
 {
-    g_autofree char *id = identity(path), *parent = g_path_get_dirname(path);
+    const char *id = identity(path);
+    g_autofree char *parent = g_path_get_dirname(path);
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image image;
 
@@ -198,20 +189,22 @@ static void add_image(struct search *search, const char *path)
     }
     if (has_entry(parent, "SHA256SUMS") &&
         has_entry(parent, KMR_CTL_BACKUP_DOMAIN)) {
-        add_obstacle(search, "%s is part of a backup", path);
+        kmr_ctl_obstacles_add(&search->obstacles, "%s is part of a backup",
+                              path);
     }
     if (kmr_image_inspect(path, "raw", 0, &image, why) == 0 && image.in_use) {
-        add_obstacle(search, "%s is used by a process", path);
+        kmr_ctl_obstacles_add(&search->obstacles, "%s is used by a process",
+                              path);
     }
 }
 
-void kmr_ctl_image_users_find(const xmlNode *config,
-                              const struct kmr_domxml *dom, json_t *files,
-                              json_t *obstacles)
+const char **kmr_ctl_image_users_find(const xmlNode *config,
+                                      const struct kmr_domxml *dom,
+                                      json_t *files)
 {
     json_auto_t *ours = json_object(), *seen = json_object(),
                 *directories = json_object();
-    struct search search = { dom, ours, seen, directories, obstacles };
+    struct search search = { dom, ours, seen, directories, .obstacles = NULL };
     struct kmr_ctl_neighbor **neighbors = NULL;
     const char *path;
     json_t *unused;
@@ -227,4 +220,5 @@ void kmr_ctl_image_users_find(const xmlNode *config,
         search_neighbor(&search, neighbor);
     }
     search_directories(&search);
+    return search.obstacles;
 }

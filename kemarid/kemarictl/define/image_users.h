@@ -10,13 +10,13 @@
 #include "hypervisor/domxml.h"
 
 /*
- * Adds a key to `obstacles` for each use of the keys of `files` by a process, a
- * backup, an overlay, a libvirt domain, or another VM than `dom`. A search that
- * fails is an obstacle, too. Files are compared by identity, and not by name.
- * The call blocks, and is only for a process that changes nothing.
+ * Returns a scratch list with a line for each use of the keys of `files` by a
+ * process, a backup, an overlay, a libvirt domain, or another VM than `dom`. A
+ * search that fails gets a line, too. Files are compared by identity, and not
+ * by name. The call blocks, and is only for a process that changes nothing.
  */
-void kmr_ctl_image_users_find(const xmlNode *config,
-                              const struct kmr_domxml *dom, json_t *files,
-                              json_t *obstacles);
+const char **kmr_ctl_image_users_find(const xmlNode *config,
+                                      const struct kmr_domxml *dom,
+                                      json_t *files);
 
 #endif

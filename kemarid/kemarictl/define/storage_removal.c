@@ -58,13 +58,15 @@ static bool exists(const char *path)
 
 /* ---- The survey ---- */
 
-/* Lists `path` for deletion. The preview names it only if it `has_data`. */
-static void add(struct survey_storage_reply *survey, const char *path,
-                bool has_data)
+/* The preview names only the files that have data. */
+enum content { NO_DATA, HAS_DATA };
+
+static void list_for_deletion(struct survey_storage_reply *survey,
+                              const char *path, enum content content)
 {
-    path = kmr_ctl_text("%s", path);
+    path = kmr_ctl_text("%s", path); /* The reply needs its own copy. */
     KMR_CTL_APPEND(survey->storage.files, path);
-    if (has_data) {
+    if (content == HAS_DATA) {
         KMR_CTL_APPEND(survey->storage.existing, path);
     }
 }
@@ -78,7 +80,7 @@ static void add_path(struct survey_storage_reply *survey, const char *path)
             &survey->errors, "kemarid cannot delete %s: %s; delete it yourself",
             path, strerror(errno));
     }
-    add(survey, path, exists(path));
+    list_for_deletion(survey, path, exists(path) ? HAS_DATA : NO_DATA);
 }
 
 /* Adds `path`, and what Kemari's commands have left beside it. */
@@ -130,19 +132,10 @@ static void add_file(struct survey_storage_reply *survey, const char *path)
 }
 
 /* Returns false unless `path` is a logical volume. */
-static bool add_volume(struct survey_storage_reply *survey, const char *path)
+static bool find_volume(const char *path, struct kmr_ctl_lvm_volume *ret_volume)
 {
-    struct kmr_ctl_lvm_volume volume;
-
-    if (!g_str_has_prefix(path, "/dev/") ||
-        QUIETLY(kmr_ctl_lvm_find(path, &volume)) != 0) {
-        return false;
-    }
-    if (kmr_ctl_lvm_check_snapshots(&volume) != 0) {
-        kmr_ctl_obstacles_add(&survey->errors, "%s", kmr_ctl_last_error());
-    }
-    add(survey, path, true);
-    return true;
+    return g_str_has_prefix(path, "/dev/") &&
+           QUIETLY(kmr_ctl_lvm_find(path, ret_volume)) == 0;
 }
 
 static bool is_device(const char *path)
@@ -156,22 +149,27 @@ static bool is_device(const char *path)
 static void add_disk(struct survey_storage_reply *survey,
                      const struct kmr_ctl_disk *disk)
 {
-    const char *reason = NULL;
+    struct kmr_ctl_lvm_volume volume;
+    const char *why_kept = NULL;
 
     if (kmr_xml_child(disk->element, "shareable")) {
-        reason = "it is shareable";
+        why_kept = "it is shareable";
     } else if (!disk->path || !g_path_is_absolute(disk->path)) {
-        reason = "only its server can delete it";
+        why_kept = "only its server can delete it";
     } else if (!is_device(disk->path)) {
         add_file(survey, disk->path);
-    } else if (!(disk->replicated && add_volume(survey, disk->path)) &&
-               exists(disk->path)) {
-        reason = "it is a device, and no host's own logical volume";
+    } else if (disk->replicated && find_volume(disk->path, &volume)) {
+        if (kmr_ctl_lvm_check_snapshots(&volume) != 0) {
+            kmr_ctl_obstacles_add(&survey->errors, "%s", kmr_ctl_last_error());
+        }
+        list_for_deletion(survey, disk->path, HAS_DATA);
+    } else if (exists(disk->path)) {
+        why_kept = "it is a device, and no host's own logical volume";
     }
-    if (reason) {
+    if (why_kept) {
         kmr_ctl_obstacles_add(&survey->storage.kept,
                               "the disk %s is kept, because %s", disk->target,
-                              reason);
+                              why_kept);
     }
 }
 
@@ -195,7 +193,8 @@ static void add_crash_remains(struct survey_storage_reply *survey,
 
         if (g_strv_length(parts) == 3 && strcmp(parts[0], "domain") == 0 &&
             strcmp(parts[2], domain->name) == 0) {
-            add(survey, kmr_ctl_text("%s/%s", parent, *entry), false);
+            list_for_deletion(survey, kmr_ctl_text("%s/%s", parent, *entry),
+                              NO_DATA);
         }
     }
 }
@@ -205,28 +204,14 @@ static void add_host_files(struct survey_storage_reply *survey,
                            const struct kmr_ctl_domain *domain)
 {
     g_autofree char *memory = kmr_saved_state_path(domain->vm);
+    const char *profile = kmr_ctl_text(APPARMOR_PROFILE, domain->uuid);
 
     add_with_leftovers(survey, kmr_ctl_text(KMR_SWTPM_DIR "/%s", domain->uuid));
     add_path(survey, memory);
-    /* These have no data, so the preview need not name them. */
-    add(survey, kmr_ctl_text(APPARMOR_PROFILE, domain->uuid), false);
-    add(survey, kmr_ctl_text(APPARMOR_PROFILE ".files", domain->uuid), false);
+    list_for_deletion(survey, profile, NO_DATA);
+    list_for_deletion(survey, kmr_ctl_text("%s.files", profile), NO_DATA);
     add_crash_remains(survey, domain, LIBVIRT_STATE);
     add_crash_remains(survey, domain, LIBVIRT_STATE "/channel/target");
-}
-
-/* Adds an obstacle for each other user of the files that are listed so far. */
-static void add_users(struct survey_storage_reply *survey,
-                      const xmlNode *config,
-                      const struct kmr_ctl_domain *domain)
-{
-    json_auto_t *files = kmr_info_write_keys(survey->storage.files);
-    json_auto_t *users = json_object();
-
-    kmr_ctl_image_users_find(config, domain->dom, files, users);
-    KMR_INFO_EACH(user, kmr_info_read_keys(kmr_ctl_list_pool(), users)) {
-        kmr_ctl_obstacles_add(&survey->errors, "%s", user);
-    }
 }
 
 static kmr_err survey_storage_run(const struct survey_storage_request *request,
@@ -257,7 +242,14 @@ static kmr_err survey_storage_run(const struct survey_storage_request *request,
         add_file(survey, domain->nvram);
     }
     add_host_files(survey, domain);
-    add_users(survey, cluster.config, domain);
+
+    json_auto_t *files = kmr_info_write_keys(survey->storage.files);
+    const char **uses =
+        kmr_ctl_image_users_find(cluster.config, domain->dom, files);
+
+    KMR_INFO_EACH(use, uses) {
+        kmr_ctl_obstacles_add(&survey->errors, "%s", use);
+    }
     return 0;
 }
 
@@ -291,13 +283,12 @@ static kmr_err delete_volume(const char *path)
     return kmr_ctl_lvm_remove(path);
 }
 
-/* On shared storage, another node may have been faster. */
 static kmr_err delete_file(const char *path)
 {
     g_autofree char *parent = g_path_get_dirname(path);
     g_autofree char *name = g_path_get_basename(path);
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
-    int err = MIN(fd, 0);
+    int err = fd < 0 ? fd : 0;
 
     if (!exists(path)) {
         return 0;
@@ -317,9 +308,10 @@ static kmr_err delete_file(const char *path)
                                             opened),
                                    NULL, REMOVE_TIMEOUT_MS, NULL);
     }
-    return !err || err == -ENOENT || err == -ESTALE
-               ? 0
-               : kmr_ctl_error_file("delete", path, err);
+    /* On shared storage, another node may have been faster. */
+    bool is_gone = err == 0 || err == -ENOENT || err == -ESTALE;
+
+    return is_gone ? 0 : kmr_ctl_error_file("delete", path, err);
 }
 
 static kmr_err delete_storage_run(const struct delete_storage_request *request,

@@ -24,7 +24,7 @@
 
 struct removal {
     bool only_definition; /* The resource stays, with its `config` file. */
-    const char *obstacle; /* why the nodes keep their records, or NULL */
+    const char *why_records_stay; /* NULL if the nodes can forget the VM */
     struct kmr_info_host_storage **storage; /* what is deleted, or NULL */
 };
 
@@ -58,21 +58,21 @@ static kmr_err refuse_undefined(const struct kmr_ctl_vm *vm)
                         vm->name, vm->name, lines);
 }
 
-static kmr_err survey_storage(struct kmr_ctl_operation *op, bool is_defined)
+static kmr_err survey_storage(struct kmr_ctl_operation *op, bool is_in_cib)
 {
     struct removal *removal = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
 
-    if (removal->obstacle) {
+    if (removal->why_records_stay) {
         return kmr_ctl_fail(-EBUSY,
                             "the images of %s cannot be deleted, because %s",
-                            vm->name, removal->obstacle);
+                            vm->name, removal->why_records_stay);
     }
     /* An interrupted command has deleted the images before the definition. */
     if (op->resuming && !vm->definition) {
         return 0;
     }
-    if (!is_defined && !vm->definition) {
+    if (!is_in_cib && !vm->definition) {
         return refuse_undefined(vm);
     }
     TRY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION));
@@ -95,7 +95,7 @@ static void plan_deletion(struct kmr_ctl_plan *plan, const char *vm,
             kmr_ctl_obstacles_add(&kept, "%s", line);
         }
     }
-    /* Any deletion needs its effect, but an `outdated` one needs no consent. */
+    /* The plan must have each deletion. `outdated` spares the question. */
     if (storage && !kmr_ctl_plan_find(plan, KMR_CTL_DELETE, vm)) {
         KMR_CTL_PLAN(plan, KMR_CTL_DELETE, .vm = vm, .outdated = true,
                      .text = "  only files without data are left to delete");
@@ -180,14 +180,16 @@ static kmr_err check(struct kmr_ctl_operation *op)
     struct kmr_ctl_plan *plan = &op->plan;
     struct kmr_ctl_vm *vm = &op->vm;
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *stored = NULL;
-    bool is_defined = kmr_ctl_definition_load(vm->cluster.config, vm->name,
-                                              &stored) != -ENOENT;
+    /* Unlike `vm->definition`, this also counts a damaged definition. */
+    bool is_in_cib = kmr_ctl_definition_load(vm->cluster.config, vm->name,
+                                             &stored) != -ENOENT;
+    bool is_known = is_in_cib || vm->has_resource || vm->pair->present ||
+                    op->resuming || kmr_ctl_records_has_history(vm->name);
 
-    if (!is_defined && !vm->has_resource && !vm->pair->present &&
-        !op->resuming && !kmr_ctl_records_has_history(vm->name)) {
+    if (!is_known) {
         return kmr_ctl_fail(-ENOENT, "%s is not defined", vm->name);
     }
-    removal->only_definition = is_defined && vm->resource.config[0] && !deletes;
+    removal->only_definition = is_in_cib && vm->resource.config[0] && !deletes;
     if (removal->only_definition) {
         kmr_ctl_plan_summarize(plan,
                                "the definition of %s is removed. Its resource "
@@ -200,10 +202,10 @@ static kmr_err check(struct kmr_ctl_operation *op)
     if (vm->has_resource) {
         plan_resource(plan, vm);
     }
-    removal->obstacle = find_obstacle(vm);
-    if (removal->obstacle) {
+    removal->why_records_stay = find_obstacle(vm);
+    if (removal->why_records_stay) {
         kmr_ctl_plan_note(plan, "The nodes keep its records, because %s.",
-                          removal->obstacle);
+                          removal->why_records_stay);
     } else {
         /* All nodes must be online to forget the VM. */
         KMR_CTL_PLAN(plan, KMR_CTL_NEED);
@@ -212,7 +214,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         plan_keeping(plan, vm);
         return 0;
     }
-    TRY(survey_storage(op, is_defined));
+    TRY(survey_storage(op, is_in_cib));
     plan_deletion(plan, vm->name, removal->storage);
     return 0;
 }
@@ -247,10 +249,11 @@ static kmr_err remove_vm(struct kmr_ctl_operation *op)
     TRY(check_stopped(vm));
     op->unfinished = true;
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, drop_resource, vm->name));
-    if (!removal->obstacle && release_disks(vm) != 0) {
-        removal->obstacle = kmr_ctl_text("%s", kmr_ctl_last_error());
+    if (removal->why_records_stay) {
+        return 0;
     }
-    if (removal->obstacle) {
+    if (release_disks(vm) != 0) {
+        removal->why_records_stay = kmr_ctl_text("%s", kmr_ctl_last_error());
         return 0;
     }
     /*
@@ -281,10 +284,10 @@ static kmr_err run(struct kmr_ctl_operation *op)
            kmr_ctl_command_flag(op->args, REMOVE_STORAGE)
                ? "Its images are deleted."
                : "Its disks are kept.");
-    if (removal->obstacle) {
+    if (removal->why_records_stay) {
         printf("Its records stay on the nodes: %s. To remove them later, run: "
                "kemarictl undefine %s\n",
-               removal->obstacle, vm);
+               removal->why_records_stay, vm);
     }
     return 0;
 }
