@@ -165,40 +165,33 @@ static int run_qemu(const char *path, struct kmr_emulator *emulator)
         "{\"execute\":\"qom-list-types\",\"id\":\"devices\","
         "\"arguments\":{\"implements\":\"device\"}}\n{\"execute\":\"quit\"}\n";
     const struct passwd *user = find_user();
-    const char *argv[] = { "setpriv",
-                           kmr_ctl_text("--reuid=%u", user ? user->pw_uid : 0),
-                           kmr_ctl_text("--regid=%u", user ? user->pw_gid : 0),
-                           "--init-groups",
-                           "--no-new-privs",
-                           "--reset-env",
-                           "--",
-                           path,
-                           "-machine",
-                           "none,accel=kvm:tcg",
-                           "-nodefaults",
-                           "-no-user-config",
-                           "-display",
-                           "none",
-                           "-qmp",
-                           "stdio",
-                           NULL };
-    const size_t setpriv_argc = 7; /* index of `path` in argv */
+    g_autoptr(GStrvBuilder) command = g_strv_builder_new();
+    struct probe probe = { .emulator = emulator };
+
+    /* Root runs QEMU through setpriv. Other users run it directly. */
+    if (geteuid() == 0) {
+        if (!user) {
+            return -ENOENT;
+        }
+        probe.run_as = kmr_ctl_text("%s", user->pw_name);
+        g_strv_builder_add_many(command, "setpriv",
+                                kmr_ctl_text("--reuid=%u", user->pw_uid),
+                                kmr_ctl_text("--regid=%u", user->pw_gid),
+                                "--init-groups", "--no-new-privs",
+                                "--reset-env", "--", NULL);
+    }
+    g_strv_builder_add_many(command, path, "-machine", "none,accel=kvm:tcg",
+                            "-nodefaults", "-no-user-config", "-display",
+                            "none", "-qmp", "stdio", NULL);
+
+    g_auto(GStrv) argv = g_strv_builder_end(command);
     struct kmr_child_spec spec = {
-        .argv = argv,
+        .argv = (const char *const *)argv,
         .input = session,
         .timeout_ms = TIMEOUT_MS,
         .out_max = OUTPUT_MAX,
     };
-    struct probe probe = { .emulator = emulator };
 
-    /* Root runs QEMU through setpriv. Other users run it directly. */
-    if (geteuid() != 0) {
-        spec.argv += setpriv_argc;
-    } else if (user) {
-        probe.run_as = kmr_ctl_text("%s", user->pw_name);
-    } else {
-        return -ENOENT;
-    }
     return kmr_child_run(&spec, on_qemu_exit, &probe);
 }
 

@@ -144,14 +144,15 @@ static kmr_err compare_chunk(struct checksum_request *request,
 kmr_err kmr_ctl_checksum_compare_file(const char **hosts, const char *path)
 {
     struct checksum_request request = { .path = path, .hosts = hosts };
-    long long bytes = 1;
+    long long bytes = 0;
 
     printf("Comparing the hosts' copies of %s\n", path);
-    for (; request.offset < bytes; request.offset += CHUNK_BYTES) {
-        if (request.offset > 0) {
-            kmr_ctl_progress_bytes("  compared", (uint64_t)request.offset,
-                                   (uint64_t)bytes);
-        }
+    /* The first chunk yields the size of the file. */
+    TRY(compare_chunk(&request, &bytes));
+    while (request.offset + CHUNK_BYTES < bytes) {
+        request.offset += CHUNK_BYTES;
+        kmr_ctl_progress_bytes("  compared", (uint64_t)request.offset,
+                               (uint64_t)bytes);
         TRY(compare_chunk(&request, &bytes));
     }
     return 0;

@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/scratch.h"
 
 #define END "</domain>"
@@ -19,18 +18,19 @@ static kmr_err read_text(const char *path, struct kmr_ctl_domain_input *input,
 {
     bool is_stdin = strcmp(path, "-") == 0 || strcmp(path, "/dev/stdin") == 0;
     FILE *file = is_stdin ? stdin : fopen(path, "re");
-    int err = file ? 0 : errno;
 
     input->source = is_stdin ? "the standard input" : path;
+    if (!file) {
+        return kmr_ctl_fail(-EBADMSG, "%s: %s", path, strerror(errno));
+    }
     /* One extra byte reveals an oversized text, and one is for the NUL. */
     char *text = kmr_ctl_keep(g_malloc0(KMR_DOMXML_TEXT_MAX + 2), g_free);
 
     input->text = text;
-    if (file) {
-        *ret_len = fread(text, 1, KMR_DOMXML_TEXT_MAX + 1, file);
-        err = ferror(file) ? errno : 0;
-    }
-    if (file && !is_stdin) {
+    *ret_len = fread(text, 1, KMR_DOMXML_TEXT_MAX + 1, file);
+    int err = ferror(file) ? errno : 0;
+
+    if (!is_stdin) {
         fclose(file);
     }
     return err ? kmr_ctl_fail(-EBADMSG, "%s: %s", input->source, strerror(err))

@@ -7,12 +7,9 @@
 
 #include <errno.h>
 
-#include <glib.h>
-
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/disk/domain.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/util/size.h"
 #include "kemarictl/vm/on_poweroff.h"
@@ -102,29 +99,28 @@ static bool is_below(const xmlNode *root, const char *path, uint64_t bytes)
     return limit_bytes != 0 && limit_bytes < bytes;
 }
 
-static const char *memory_obstacle(const xmlNode *root, uint64_t bytes)
+static kmr_err check_resizable(const xmlNode *root, uint64_t bytes)
 {
     if (kmr_xml_find(root, CELL "[2]")) {
-        return "several NUMA cells";
+        return refuse("--memory", "several NUMA cells");
     }
     if (kmr_xml_find(root, "devices/memory")) {
-        return "a <memory> device";
+        return refuse("--memory", "a <memory> device");
     }
     if (is_below(root, "maxMemory", bytes)) {
-        return "a smaller <maxMemory>";
+        return refuse("--memory", "a smaller <maxMemory>");
     }
     /* The kernel would kill QEMU when the guest uses its new memory. */
     if (is_below(root, "memtune/hard_limit", bytes + 1) ||
         is_below(root, "memtune/swap_hard_limit", bytes + 1)) {
-        return "a hard limit in <memtune> that is too low";
+        return refuse("--memory", "a hard limit in <memtune> that is too low");
     }
-    return NULL;
+    return 0;
 }
 
 static kmr_err set_memory(xmlNode *root, const char *text)
 {
     uint64_t bytes = kmr_ctl_size_parse(text), page = page_bytes(root);
-    const char *obstacle = memory_obstacle(root, bytes);
 
     if (bytes == 0) {
         return kmr_ctl_fail(-EINVAL,
@@ -137,9 +133,7 @@ static kmr_err set_memory(xmlNode *root, const char *text)
                             "huge pages, %" G_GUINT64_FORMAT "M",
                             page >> 20);
     }
-    if (obstacle) {
-        return refuse("--memory", obstacle);
-    }
+    TRY(check_resizable(root, bytes));
     set_size(kmr_xml_ensure_child(root, "memory"), NULL, bytes);
     /* Otherwise the balloon would take the new memory away again. */
     set_size(kmr_xml_child(root, "currentMemory"), NULL, bytes);
@@ -178,21 +172,8 @@ static bool fit_topology(xmlNode *topology, uint64_t count)
     return true;
 }
 
-static const char *vcpus_obstacle(const xmlNode *root)
-{
-    if (kmr_xml_find(root, CELL "[2]")) {
-        return "several NUMA cells";
-    }
-    /* A new vCPU would lack its pinning, and an old one leave it dangling. */
-    if (kmr_xml_find(root, "vcpus | cputune/*[@vcpu or @vcpus]")) {
-        return "settings for single vCPUs";
-    }
-    return NULL;
-}
-
 static kmr_err set_vcpus(xmlNode *root, const char *text)
 {
-    const char *obstacle = vcpus_obstacle(root);
     xmlNode *cell = kmr_xml_find(root, CELL);
     guint64 count;
 
@@ -200,12 +181,17 @@ static kmr_err set_vcpus(xmlNode *root, const char *text)
         return kmr_ctl_fail(-EINVAL, "--vcpus must be a number from 1 to %u",
                             VCPUS_MAX);
     }
-    if (!obstacle && !fit_topology(kmr_xml_find(root, "cpu/topology"), count)) {
-        obstacle =
-            "a <topology> whose threads or dies do not divide that count";
+    if (kmr_xml_find(root, CELL "[2]")) {
+        return refuse("--vcpus", "several NUMA cells");
     }
-    if (obstacle) {
-        return refuse("--vcpus", obstacle);
+    /* A new vCPU would lack its pinning, and an old one leave it dangling. */
+    if (kmr_xml_find(root, "vcpus | cputune/*[@vcpu or @vcpus]")) {
+        return refuse("--vcpus", "settings for single vCPUs");
+    }
+    if (!fit_topology(kmr_xml_find(root, "cpu/topology"), count)) {
+        return refuse(
+            "--vcpus",
+            "a <topology> whose threads or dies do not divide that count");
     }
     set_number(kmr_xml_ensure_child(root, "vcpu"), NULL, count);
     kmr_xml_drop_all(root, "vcpu/@current");

@@ -10,7 +10,6 @@
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/domain.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/nodes.h"
@@ -32,9 +31,10 @@ kmr_err kmr_ctl_host_memory_check_typo(const struct kmr_ctl_definition *old,
 {
     uint64_t before = old ? usable_bytes(old->domain) : 0;
     uint64_t after = usable_bytes(new->domain);
+    uint64_t least = MAX(PLAUSIBLE_MIN_BYTES, before / PLAUSIBLE_SHRINK_FACTOR);
+    bool had_no_more = before > 0 && before <= after;
 
-    if ((before > 0 && after >= before) ||
-        after >= MAX(PLAUSIBLE_MIN_BYTES, before / PLAUSIBLE_SHRINK_FACTOR)) {
+    if (after >= least || had_no_more) {
         return 0;
     }
     return kmr_ctl_fail(

@@ -77,24 +77,22 @@ static bool can_create(const char *path)
     return true;
 }
 
-/* The output is private, because the XML may contain passwords. */
 static bool convert(xmlDoc *doc, const struct import *import)
 {
-    struct kmr_ctl_conversion result =
+    KMR_CTL_CONVERSION_AUTO struct kmr_ctl_conversion result =
         kmr_ctl_convert(doc, import->replicated_disks,
                         import->allow_guest_changes);
     g_autoptr(GError) error = NULL;
-    bool ok =
-        result.xml && (import->dry_run ||
-                       g_file_set_contents_full(import->output, result.xml, -1,
-                                                G_FILE_SET_CONTENTS_CONSISTENT,
-                                                0600, &error));
 
+    /* The output is private, because the XML may contain passwords. */
+    if (result.xml && !import->dry_run) {
+        g_file_set_contents_full(import->output, result.xml, -1,
+                                 G_FILE_SET_CONTENTS_CONSISTENT, 0600, &error);
+    }
     fputs(result.report->str, stdout);
-    kmr_ctl_convert_clear(&result);
     if (error) {
         fprintf(stderr, "%s\n", error->message);
-    } else if (!ok) {
+    } else if (!result.xml) {
         printf("%s was not imported; fix the errors above, and try again\n",
                import->name);
     } else if (import->dry_run) {
@@ -103,7 +101,7 @@ static bool convert(xmlDoc *doc, const struct import *import)
     } else {
         print_next_steps(import);
     }
-    return ok;
+    return result.xml && !error;
 }
 
 static int import_main(const struct kmr_ctl_args *args)

@@ -316,8 +316,8 @@ static kmr_err check_image(const struct task *task, const struct image *image)
     bool grow = task->request->grow;
     bool is_device = image->disk->kind == KMR_CTL_DISK_BLOCK;
     /* A disk grows to the end of a raw device, so its replicas must agree. */
-    bool resizable = grow && (!is_device || strcmp(format, "raw") != 0 ||
-                              !image->disk->replicated);
+    bool needs_exact_size = !grow || (is_device && image->disk->replicated &&
+                                      strcmp(format, "raw") == 0);
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image found;
 
@@ -329,7 +329,7 @@ static kmr_err check_image(const struct task *task, const struct image *image)
     if (!grow) {
         TRY(require_unused(task, path, &found));
     }
-    if (!resizable && found.virtual_bytes != (uint64_t)bytes) {
+    if (needs_exact_size && found.virtual_bytes != (uint64_t)bytes) {
         return kmr_ctl_fail(-EINVAL, "%s has %ju bytes; resize it to %lld",
                             path, (uintmax_t)found.virtual_bytes, bytes);
     }
@@ -373,11 +373,12 @@ static kmr_err provide_disk(const struct task *task,
                                                             disk->target))
     };
     bool is_device = disk->kind == KMR_CTL_DISK_BLOCK;
-
+    bool is_local = disk->path && g_path_is_absolute(disk->path);
+    bool is_original = task->is_source && !request->grow;
     /* A shared file has one size, but a node may see a device's old one. */
-    if (!image.size.present || !disk->path || !g_path_is_absolute(disk->path) ||
-        (task->is_source && !request->grow) ||
-        (!is_device && !disk->replicated)) {
+    bool is_shared_file = !is_device && !disk->replicated;
+
+    if (!image.size.present || !is_local || is_original || is_shared_file) {
         return 0;
     }
 

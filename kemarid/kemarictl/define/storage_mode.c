@@ -4,8 +4,6 @@
 
 #include <errno.h>
 
-#include <glib.h>
-
 #include "hypervisor/domxml_disks.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/scratch.h"
@@ -13,7 +11,6 @@
 #include "storage/sharedfs.h"
 
 #define VIRSH_TIMEOUT_MS 30000u
-
 
 /* A pool's volume is looked up, because convert.h replaces it only later. */
 const char *kmr_ctl_storage_mode_find_path(const struct kmr_ctl_disk *disk)
