@@ -4,9 +4,8 @@
  *
  * A command passes three tests. Its own doubt_*() function knows when it would
  * not help. doubt_runner() repeats what the runner (run/operation.h) checks
- * before any command. Last, the guard (guard/judge.h) judges the plan, which
- * lists the command's effects. The first objection is printed in place of the
- * command.
+ * before any command. Last, the guard (guard/judge.h) judges a plan of its
+ * effects. Each doubt_*() returns an objection, or NULL if it has none.
  */
 #include "kemarictl/doctor/advice.h"
 
@@ -22,11 +21,6 @@
 #define FORECASTS_MAX 9
 #define NO_GUEST "first the guest must run"
 #define NO_QUORUM "this node has no quorum, so first start more nodes"
-
-/* Returns why the command would not help, or NULL. It may add to `plan`. */
-typedef const char *objection(const struct kmr_ctl_facts *facts,
-                              struct kmr_ctl_proposal *proposal,
-                              struct kmr_ctl_plan *plan);
 
 static const char *await_operation(const struct kmr_ctl_vm_facts *vm)
 {
@@ -48,7 +42,7 @@ static bool is_mixed_up(const struct kmr_info_replica *replica)
     return false;
 }
 
-/* Returns a node that has all of the guest's last data, or NULL. */
+/* Returns a node whose replica got the last write and is unchanged, or NULL. */
 static const char *find_intact(const struct kmr_info_replicated_disks *disks)
 {
     KMR_INFO_EACH(replica, disks->replicas) {
@@ -73,9 +67,7 @@ static const char *doubt_definition(const struct kmr_info_pair *pair)
 }
 
 /* `start` asks which of two current replicas boots (changed_replica.h). */
-static const char *doubt_start(const struct kmr_ctl_facts *,
-                               struct kmr_ctl_proposal *proposal,
-                               struct kmr_ctl_plan *)
+static const char *doubt_start(const struct kmr_ctl_proposal *proposal)
 {
     const struct kmr_info_pair *pair = proposal->vm->pair;
     const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
@@ -91,9 +83,7 @@ static const char *doubt_start(const struct kmr_ctl_facts *,
     return NULL;
 }
 
-static const char *doubt_discard(const struct kmr_ctl_facts *,
-                                 struct kmr_ctl_proposal *proposal,
-                                 struct kmr_ctl_plan *plan)
+static const char *doubt_discard(const struct kmr_ctl_proposal *proposal)
 {
     const struct kmr_info_pair *pair = proposal->vm->pair;
     auto replica =
@@ -102,17 +92,30 @@ static const char *doubt_discard(const struct kmr_ctl_facts *,
     if (replica && is_mixed_up(replica)) {
         return "first correct its path, or a resync would overwrite other data";
     }
-    KMR_CTL_PLAN(plan, KMR_CTL_GIVE_UP, .vm = pair->name, .node = proposal->at);
     return doubt_definition(pair);
 }
 
 /*
- * A forced boot makes the replica at `proposal->at` the guest's data. So it is
- * not advised while another replica is intact, or may be.
+ * With the wait "choice", kemarid only lacks a person's word that the VM runs
+ * nowhere. So the forced boot can use an intact replica.
  */
-static const char *doubt_force_boot(const struct kmr_ctl_facts *,
-                                    struct kmr_ctl_proposal *proposal,
-                                    struct kmr_ctl_plan *plan)
+const char *kmr_ctl_advice_choose_node(const struct kmr_ctl_proposal *proposal)
+{
+    if (proposal->advice != KMR_CTL_ADVICE_FORCE_BOOT || *proposal->at) {
+        return proposal->at;
+    }
+    const struct kmr_info_pair *pair = proposal->vm->pair;
+    const char *intact = find_intact(&pair->replicated_disks);
+
+    return intact && g_str_equal(pair->waits_for, "choice") ? intact : "";
+}
+
+/*
+ * A forced boot makes the replica at `proposal->at` the guest's data. So it is
+ * not advised while a current replica elsewhere is intact, or may be. If the
+ * guest is not `down`, as when it runs, the boot is only an option for later.
+ */
+static const char *doubt_force_boot(const struct kmr_ctl_proposal *proposal)
 {
     const struct kmr_info_pair *pair = proposal->vm->pair;
     const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
@@ -131,16 +134,8 @@ static const char *doubt_force_boot(const struct kmr_ctl_facts *,
             return "a half restored replica cannot boot";
         }
     }
-    /* kemarid only lacks a person's word that the VM runs nowhere. */
-    if (intact && !*proposal->at && g_str_equal(pair->waits_for, "choice")) {
-        proposal->at = intact;
-    }
     if (intact && !g_str_equal(intact, proposal->at) && proposal->vm->down) {
         return kmr_ctl_text("%s has an intact replica", intact);
-    }
-    if (*proposal->at && proposal->vm->down) {
-        KMR_CTL_PLAN(plan, KMR_CTL_BOOT, .vm = pair->name,
-                     .node = proposal->at);
     }
     return doubt_definition(pair);
 }
@@ -152,30 +147,24 @@ static kmr_err delete_constraint(xmlNode *config, const void *id)
     return kmr_ctl_cib_remove(config, id);
 }
 
-static const char *doubt_deletion(const struct kmr_ctl_facts *facts,
-                                  struct kmr_ctl_proposal *proposal,
-                                  struct kmr_ctl_plan *plan)
+static const char *doubt_deletion(const struct kmr_ctl_proposal *proposal)
 {
+    const struct kmr_ctl_facts *facts = proposal->facts;
     const char *banned =
         kmr_ctl_xml_str(facts->config,
                         "constraints/rsc_location[@id='%s']/@node",
-                        proposal->operand);
+                        proposal->constraint);
 
     if (kmr_ctl_facts_node(facts, banned)->member.vote_only) {
         return kmr_ctl_text("keep it, because %s only votes", banned);
     }
-    KMR_CTL_PLAN(plan, KMR_CTL_CONFIGURE, .edit = delete_constraint,
-                 .data = proposal->operand);
-    KMR_CTL_PLAN(plan, KMR_CTL_BOOT, .vm = proposal->vm->name);
     return NULL;
 }
 
 /* A guest can move only to its standby. */
-static const char *doubt_rebalance(const struct kmr_ctl_facts *facts,
-                                   struct kmr_ctl_proposal *,
-                                   struct kmr_ctl_plan *)
+static const char *doubt_rebalance(const struct kmr_ctl_proposal *proposal)
 {
-    KMR_INFO_EACH(vm, facts->vms) {
+    KMR_INFO_EACH(vm, proposal->facts->vms) {
         if (kmr_ctl_pair_status_is_fresh(vm->pair, "protected")) {
             return NULL;
         }
@@ -185,9 +174,7 @@ static const char *doubt_rebalance(const struct kmr_ctl_facts *facts,
 
 /* ---- The emulator ---- */
 
-static const char *doubt_upgrade(const struct kmr_ctl_facts *,
-                                 struct kmr_ctl_proposal *proposal,
-                                 struct kmr_ctl_plan *plan)
+static const char *doubt_upgrade(const struct kmr_ctl_proposal *proposal)
 {
     const struct kmr_ctl_vm_facts *vm = proposal->vm;
     const struct kmr_info_pair *pair = vm->pair;
@@ -201,9 +188,6 @@ static const char *doubt_upgrade(const struct kmr_ctl_facts *,
     }
     if (*pair->verify.mismatch) {
         return "it can be upgraded once its replicas are equal";
-    }
-    if (pair->primary.outdated) {
-        KMR_CTL_PLAN(plan, KMR_CTL_MOVE, .vm = vm->name);
     }
     return NULL;
 }
@@ -227,9 +211,7 @@ static const char *doubt_managed(const struct kmr_ctl_facts *facts,
 }
 
 /* `protect` takes the lock only to end a suspension, or to make a clone. */
-static const char *doubt_protect(const struct kmr_ctl_facts *facts,
-                                 struct kmr_ctl_proposal *proposal,
-                                 struct kmr_ctl_plan *)
+static const char *doubt_protect(const struct kmr_ctl_proposal *proposal)
 {
     const struct kmr_ctl_vm_facts *vm = proposal->vm;
 
@@ -237,7 +219,8 @@ static const char *doubt_protect(const struct kmr_ctl_facts *facts,
         return "it gets no standby while its resource is disabled or deleted";
     }
     if (vm->target == KMR_CTL_TARGET_NONPROMOTABLE) {
-        return vm->operation ? await_operation(vm) : doubt_managed(facts, vm);
+        return vm->operation ? await_operation(vm)
+                             : doubt_managed(proposal->facts, vm);
     }
     if (vm->pair->suspended_s != 0 &&
         kmr_ctl_json_bool(vm->operation, "running")) {
@@ -247,9 +230,7 @@ static const char *doubt_protect(const struct kmr_ctl_facts *facts,
 }
 
 /* Only a node with the newest data is sure to have the present sizes. */
-static const char *doubt_provision(const struct kmr_ctl_facts *,
-                                   struct kmr_ctl_proposal *proposal,
-                                   struct kmr_ctl_plan *)
+static const char *doubt_provision(const struct kmr_ctl_proposal *proposal)
 {
     const struct kmr_info_pair *pair = proposal->vm->pair;
 
@@ -262,6 +243,12 @@ static const char *doubt_provision(const struct kmr_ctl_facts *,
 
 /* ---- The operations ---- */
 
+/* The record's text `all_hosts` is "true" or "" (vm/operands.h). */
+static bool needs_all_hosts(const struct kmr_ctl_unfinished *unfinished)
+{
+    return unfinished->operands.all_hosts[0] != '\0';
+}
+
 /* Returns true if `unfinished` can be finished only while `node` is online. */
 static bool finish_needs(const struct kmr_ctl_facts *facts,
                          const struct kmr_ctl_unfinished *unfinished,
@@ -272,20 +259,18 @@ static bool finish_needs(const struct kmr_ctl_facts *facts,
             (KMR_CTL_UNFINISHED_REMOVE | KMR_CTL_UNFINISHED_RENAME)) {
         return true;
     }
-    return unfinished->operands.all_hosts[0] &&
+    return needs_all_hosts(unfinished) &&
            kmr_info_contains(kmr_ctl_nodes_hosts(facts->config, unfinished->vm),
                              node);
 }
 
 /*
- * Objects if an interrupted operation cannot be finished now. `operand` is the
- * operation's own advice. It follows the objection, because it may name a way
- * without the missing node or guest.
+ * Objects if an interrupted operation cannot be finished now. The case's
+ * `action` follows, as it may name a way without the missing node or guest.
  */
-static const char *doubt_finish(const struct kmr_ctl_facts *facts,
-                                struct kmr_ctl_proposal *proposal,
-                                struct kmr_ctl_plan *)
+static const char *doubt_finish(const struct kmr_ctl_proposal *proposal)
 {
+    const struct kmr_ctl_facts *facts = proposal->facts;
     const struct kmr_info_status *status = facts->status;
     const char *primary = proposal->vm->pair->primary.node;
     auto unfinished =
@@ -301,21 +286,21 @@ static const char *doubt_finish(const struct kmr_ctl_facts *facts,
         if (finish_needs(facts, &unfinished, node->name) &&
             !kmr_info_contains(status->nodes, node->name)) {
             return kmr_ctl_text("%s is offline, so first start it; %s",
-                                node->name, proposal->operand);
+                                node->name, proposal->action);
         }
     }
     auto command = kmr_ctl_command_find(unfinished.command);
 
     if (command && (command->needs & KMR_CTL_NEEDS_GUEST) && !*primary) {
-        return kmr_ctl_text(NO_GUEST "; %s", proposal->operand);
+        return kmr_ctl_text(NO_GUEST "; %s", proposal->action);
     }
     /* Only the node on which it began has the new disk's data (attach.c). */
     if (g_str_equal(unfinished.command, "attach") &&
-        unfinished.operands.all_hosts[0] &&
+        needs_all_hosts(&unfinished) &&
         !g_str_equal(unfinished.node, primary)) {
         return kmr_ctl_text("the guest has moved to %s, so give it up unless "
                             "the guest has the device; %s",
-                            primary, proposal->operand);
+                            primary, proposal->action);
     }
     return NULL;
 }
@@ -351,8 +336,8 @@ static const char *doubt_runner(const struct kmr_ctl_facts *facts,
 static const struct {
     const char *command;
     const char *name; /* of the declaration that the runner applies, or NULL */
-    enum kmr_ctl_effect_kind effect; /* on the VM, or 0 */
-    objection *doubt;                /* or NULL */
+    enum kmr_ctl_effect_kind effect; /* on the VM; or 0, see plan_effects() */
+    const char *(*doubt)(const struct kmr_ctl_proposal *); /* or NULL */
     bool overrules; /* It is safe only if the absent nodes are off. */
 } commands[] = {
     [KMR_CTL_ADVICE_START] = { .command = "kemarictl start {vm}",
@@ -431,7 +416,7 @@ static const struct kmr_ctl_cluster *begin_forecast(struct kmr_ctl_facts *facts)
     return facts->whole;
 }
 
-/* Each line loses the guard's own advice, because that has not been judged. */
+/* Of each line "CAUSE; ADVICE", this drops the advice, which is not judged. */
 static const char *causes_of(const char *refusal)
 {
     g_auto(GStrv) lines = g_strsplit(refusal, "\n", -1);
@@ -464,11 +449,33 @@ static void mark_lacking_hosts(const struct kmr_ctl_facts *facts,
     }
 }
 
-/* Returns the guard's objection, "" if it cannot judge, or else NULL. */
-static const char *ask_guard(struct kmr_ctl_facts *facts,
-                             const struct kmr_ctl_proposal *proposal,
-                             const struct kmr_ctl_plan *plan)
+static void plan_effects(const struct kmr_ctl_proposal *proposal,
+                         struct kmr_ctl_plan *plan)
 {
+    const struct kmr_ctl_vm_facts *vm = proposal->vm;
+    enum kmr_ctl_advice advice = proposal->advice;
+    const char *at = proposal->at;
+
+    if (commands[advice].effect) {
+        KMR_CTL_PLAN(plan, commands[advice].effect, .vm = vm->name);
+    } else if (advice == KMR_CTL_ADVICE_DISCARD) {
+        KMR_CTL_PLAN(plan, KMR_CTL_GIVE_UP, .vm = vm->name, .node = at);
+    } else if (advice == KMR_CTL_ADVICE_FORCE_BOOT && *at && vm->down) {
+        KMR_CTL_PLAN(plan, KMR_CTL_BOOT, .vm = vm->name, .node = at);
+    } else if (advice == KMR_CTL_ADVICE_UPGRADE && vm->pair->primary.outdated) {
+        KMR_CTL_PLAN(plan, KMR_CTL_MOVE, .vm = vm->name);
+    } else if (advice == KMR_CTL_ADVICE_DELETE_CONSTRAINT) {
+        KMR_CTL_PLAN(plan, KMR_CTL_CONFIGURE, .edit = delete_constraint,
+                     .data = proposal->constraint);
+        KMR_CTL_PLAN(plan, KMR_CTL_BOOT, .vm = vm->name);
+    }
+}
+
+static bool guard_accepts(const struct kmr_ctl_proposal *proposal,
+                          const struct kmr_ctl_plan *plan,
+                          const char **ret_objection)
+{
+    struct kmr_ctl_facts *facts = proposal->facts;
     bool needs_forecast =
         !proposal->is_idle &&
         kmr_ctl_plan_find(plan, KMR_CTL_BOOT | KMR_CTL_RESTART | KMR_CTL_KILL,
@@ -480,7 +487,7 @@ static const char *ask_guard(struct kmr_ctl_facts *facts,
     };
 
     if (QUIETLY(kmr_ctl_evidence_gather(&evidence)) != 0) {
-        return "";
+        return false;
     }
     /*
      * `unscheduled` means that the scheduler has no answer. Only it can tell
@@ -489,7 +496,8 @@ static const char *ask_guard(struct kmr_ctl_facts *facts,
      */
     if (evidence.unscheduled &&
         proposal->advice == KMR_CTL_ADVICE_DELETE_CONSTRAINT) {
-        return "see the scores with: crm_simulate -Ls";
+        *ret_objection = "see the scores with: crm_simulate -Ls";
+        return false;
     }
     evidence.unscheduled = NULL;
     KMR_INFO_EACH(boot, evidence.boots) {
@@ -504,41 +512,26 @@ static const char *ask_guard(struct kmr_ctl_facts *facts,
             remark->option && !kmr_ctl_plan_find(plan, KMR_CTL_GIVE_UP, NULL);
 
         if (remark->err || loses) {
-            return causes_of(remark->text);
+            *ret_objection = causes_of(remark->text);
+            return false;
         }
     }
-    return NULL;
+    return true;
 }
 
-/*
- * Without quorum, the missing nodes may still run the guest. So the command is
- * only part of an objection, and no program takes it for the command to run.
- * Each such command ends with its only word in braces.
- */
-static const char *advise_only_if_off(const struct kmr_ctl_proposal *proposal)
-{
-    const char *command = commands[proposal->advice].command;
-
-    return kmr_ctl_text(
-        "this node cannot tell whether the missing nodes are off, "
-        "so look there first; only if they are off, run%s%s: %.*s%s",
-        *proposal->at ? " on " : "", proposal->at, (int)strcspn(command, "{"),
-        command, proposal->vm ? proposal->vm->name : proposal->operand);
-}
-
-const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
-                                 struct kmr_ctl_proposal *proposal)
+bool kmr_ctl_advice_judge(const struct kmr_ctl_proposal *proposal,
+                          const char **ret_objection)
 {
     KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
+    const struct kmr_ctl_facts *facts = proposal->facts;
     auto command = &commands[proposal->advice];
 
     /* Nothing is known against a command for a VM that is only defined. */
     if (!proposal->vm && (proposal->advice == KMR_CTL_ADVICE_PROVISION ||
                           proposal->advice == KMR_CTL_ADVICE_PROTECT)) {
-        return NULL;
+        return true;
     }
-    const char *doubt =
-        command->doubt ? command->doubt(facts, proposal, &plan) : NULL;
+    const char *doubt = command->doubt ? command->doubt(proposal) : NULL;
 
     if (!doubt) {
         doubt = doubt_runner(facts, proposal->vm,
@@ -548,18 +541,24 @@ const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
         (command->effect & (KMR_CTL_BOOT | KMR_CTL_RESTART | KMR_CTL_KILL))) {
         doubt = doubt_managed(facts, proposal->vm);
     }
+    /*
+     * Without quorum, the missing nodes may still run the guest. So the command
+     * is only part of an objection, which no program takes for one to run.
+     */
+    if (!doubt && command->overrules && !facts->status->quorate) {
+        doubt = kmr_ctl_text(
+            "this node cannot tell whether the missing nodes are off, "
+            "so look there first; only if they are off, run%s%s: %s",
+            *proposal->at ? " on " : "", proposal->at, proposal->command);
+    }
     if (doubt) {
-        return doubt;
+        *ret_objection = doubt;
+        return false;
     }
-    if (command->overrules && !facts->status->quorate) {
-        return advise_only_if_off(proposal);
-    }
-    if (command->effect) {
-        KMR_CTL_PLAN(&plan, command->effect, .vm = proposal->vm->name);
-    }
+    plan_effects(proposal, &plan);
     /* Without the CIB, the guard knows no hosts. */
-    return plan.effects && facts->config ? ask_guard(facts, proposal, &plan)
-                                         : NULL;
+    return !plan.effects || !facts->config ||
+           guard_accepts(proposal, &plan, ret_objection);
 }
 
 /* Only force-boot is judged. Each other choice says what it overwrites. */
@@ -567,17 +566,21 @@ void kmr_ctl_advice_judge_choices(struct kmr_ctl_facts *facts,
                                   const struct kmr_ctl_vm_facts *vm)
 {
     KMR_INFO_EACH(replica, vm->pair->replicated_disks.replicas) {
-        struct kmr_ctl_proposal proposal = {
-            .advice = KMR_CTL_ADVICE_FORCE_BOOT,
-            .vm = vm,
-            .at = replica->node,
-            .is_idle = true,
-        };
         const char **advised = NULL;
 
         KMR_INFO_EACH(choice, replica->choices) {
+            const struct kmr_ctl_proposal proposal = {
+                .facts = facts,
+                .advice = KMR_CTL_ADVICE_FORCE_BOOT,
+                .vm = vm,
+                .at = replica->node,
+                .command = choice,
+                .is_idle = true,
+            };
+            const char *ignored;
+
             if (!strstr(choice, "kemarictl force-boot") ||
-                !kmr_ctl_advice_judge(facts, &proposal)) {
+                kmr_ctl_advice_judge(&proposal, &ignored)) {
                 KMR_CTL_APPEND(advised, choice);
             }
         }

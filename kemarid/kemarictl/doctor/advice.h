@@ -3,7 +3,10 @@
 #define KMR_KEMARICTL_DOCTOR_ADVICE_H
 
 /*
- * The commands that a condition can advise, and that affect a guest or its
+ * A row is an entry in the doctor's tables of what can be amiss, and a case is
+ * one occurrence of it, as on one VM (condition.h).
+ *
+ * These are the commands that a row can advise, and that affect a guest or its
  * data. Each one is printed only if the runner and the guard would accept it,
  * and if it would help. None gives data up while an intact copy is known, and
  * none overrules nodes that this one merely cannot reach.
@@ -31,24 +34,30 @@ enum kmr_ctl_advice {
     KMR_CTL_ADVICE_CONFIRM_FENCING,
 };
 
+/* A command that a case would advise. */
 struct kmr_ctl_proposal {
+    struct kmr_ctl_facts *facts;
     enum kmr_ctl_advice advice;
     const struct kmr_ctl_vm_facts *vm; /* NULL unless the facts have one */
-    const char *at;                    /* where it is to be run, or "" */
-    const char *operand; /* the constraint, the node, or FINISH's text */
+    const char *at;         /* the node to run it on, or "" if none is named */
+    const char *command;    /* the command line, as it would be printed */
+    const char *action;     /* all of the case's advice, likewise */
+    const char *constraint; /* the ID; only DELETE_CONSTRAINT reads it */
     bool is_idle; /* Nothing is wrong, so it is not worth a scheduler run. */
 };
 
 /* Returns the command line, with the words in braces of a row. */
 const char *kmr_ctl_advice_command(enum kmr_ctl_advice advice);
 
+/* Returns `at`, or if that is "", maybe a node on which nothing is lost. */
+const char *kmr_ctl_advice_choose_node(const struct kmr_ctl_proposal *proposal);
+
 /*
- * Returns NULL if the command may be advised, or else a scratch text to print
- * in its place. This may narrow `at` down to the node on which it loses
- * nothing.
+ * Returns true if the command may be advised. Otherwise `ret_objection` gets a
+ * scratch text to print in its place, unless the guard has failed to judge.
  */
-const char *kmr_ctl_advice_judge(struct kmr_ctl_facts *facts,
-                                 struct kmr_ctl_proposal *proposal);
+bool kmr_ctl_advice_judge(const struct kmr_ctl_proposal *proposal,
+                          const char **ret_objection);
 
 /*
  * kemarid lists the commands that an administrator can choose for each replica

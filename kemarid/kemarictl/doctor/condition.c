@@ -115,16 +115,17 @@ static void set_action(struct kmr_ctl_facts *facts,
         return;
     }
     struct kmr_ctl_proposal proposal = {
+        .facts = facts,
         .advice = found.advice ? found.advice : row->advice,
         .vm = KMR_INFO_FIND(facts->vms, name, unmet->vm),
         .at = fill_in(row->at ? row->at : "{at}", &found),
-        .operand = found.name,
+        .constraint = found.name,
         .is_idle = row->severity <= KMR_CTL_SEVERITY_ADVICE && !row->explains &&
                    !facts->focus,
     };
-    const char *objection = kmr_ctl_advice_judge(facts, &proposal);
+    const char *objection = "";
 
-    found.at = proposal.at;
+    found.at = proposal.at = kmr_ctl_advice_choose_node(&proposal);
     if (proposal.advice) {
         found.command =
             fill_in(kmr_ctl_advice_command(proposal.advice), &found);
@@ -133,8 +134,10 @@ static void set_action(struct kmr_ctl_facts *facts,
     }
     const char *action = action_of(row, &found);
 
+    proposal.command = found.command;
+    proposal.action = fill_in(action, &found);
     /* The objection replaces the last clause, which offers the command. */
-    if (objection) {
+    if (!kmr_ctl_advice_judge(&proposal, &objection)) {
         const char *offer = g_strrstr(action, "; ");
         const char *rest =
             kmr_ctl_text("%.*s", offer ? (int)(offer - action) : 0, action);
@@ -142,7 +145,7 @@ static void set_action(struct kmr_ctl_facts *facts,
         unmet->action = join_clauses(fill_in(rest, &found), objection);
         return;
     }
-    unmet->action = fill_in(action, &found);
+    unmet->action = proposal.action;
     /*
      * If the action does not quote the command, a person has to choose one, so
      * the finding offers none to programs.
@@ -163,16 +166,16 @@ void kmr_ctl_condition_drop_action(struct kmr_ctl_finding *finding)
 
 /* ---- The findings ---- */
 
-static bool is_known(const struct kmr_ctl_facts *facts,
-                     const struct kmr_ctl_finding *new)
+/* Appends a copy of `new`, unless an earlier finding says the same. */
+static void add_once(struct kmr_ctl_facts *facts, struct kmr_ctl_finding new)
 {
     KMR_INFO_EACH(old, facts->findings) {
-        if (old->row == new->row && g_str_equal(old->unmet.vm, new->unmet.vm) &&
-            g_str_equal(old->unmet.text, new->unmet.text)) {
-            return true;
+        if (old->row == new.row && g_str_equal(old->unmet.vm, new.unmet.vm) &&
+            g_str_equal(old->unmet.text, new.unmet.text)) {
+            return;
         }
     }
-    return false;
+    KMR_CTL_APPEND_COPY(facts->findings, new);
 }
 
 void kmr_ctl_condition_report(struct kmr_ctl_facts *facts,
@@ -202,9 +205,7 @@ void kmr_ctl_condition_report(struct kmr_ctl_facts *facts,
     unmet->excludes_host = row->flags & KMR_CTL_ROW_EXCLUDES_HOST;
     set_action(facts, &finding, found);
     set_text(&finding);
-    if (!is_known(facts, &finding)) {
-        KMR_CTL_APPEND_COPY(facts->findings, finding);
-    }
+    add_once(facts, finding);
 }
 
 void kmr_ctl_condition_relay(struct kmr_ctl_facts *facts, const char *reason)
@@ -223,9 +224,7 @@ void kmr_ctl_condition_pass(struct kmr_ctl_facts *facts, const char *text)
 
     finding.unmet.verdict = "ok";
     finding.unmet.text = kmr_ctl_text("%s", text);
-    if (!is_known(facts, &finding)) {
-        KMR_CTL_APPEND_COPY(facts->findings, finding);
-    }
+    add_once(facts, finding);
 }
 
 const struct kmr_info_unmet *kmr_ctl_condition_found(
