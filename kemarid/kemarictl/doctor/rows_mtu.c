@@ -74,15 +74,13 @@ static void check_paths(struct kmr_ctl_facts *facts)
     KMR_INFO_EACH(path, paths) {
         g_thread_join(path->thread);
         any_passes |= path->result == KMR_MTU_PASSES;
-        if (path->result == KMR_MTU_DROPPED ||
-            path->result == KMR_MTU_UNTESTED) {
+        if (path->result == KMR_MTU_DROPPED) {
             all_pass = false;
-            KMR_CTL_UNMET(facts,
-                          .row = path->result == KMR_MTU_UNTESTED
-                                     ? "mtu-untested"
-                                     : NULL,
-                          .name = path->host,
+            KMR_CTL_UNMET(facts, .name = path->host,
                           .value = kmr_ctl_text("%u", path->bytes));
+        } else if (path->result == KMR_MTU_UNTESTED) {
+            all_pass = false;
+            KMR_CTL_UNMET(facts, .row = "mtu-untested", .name = path->host);
         }
     }
     if (any_passes && all_pass) {

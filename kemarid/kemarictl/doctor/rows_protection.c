@@ -86,15 +86,13 @@ static void check_equal_replicas(struct kmr_ctl_facts *facts,
 static void check_critical_nodes(struct kmr_ctl_facts *facts,
                                  const struct kmr_ctl_vm_facts *vm)
 {
+    const char *critical = kmr_ctl_facts_join(vm->pair->critical_nodes, " or ");
     const char *missing = kmr_ctl_facts_join(vm->pair->missing_voters, " or ");
+    const char *why =
+        *missing ? kmr_ctl_text("; no vote from %s", missing) : "";
 
     if (vm->pair->critical_nodes) {
-        KMR_CTL_UNMET(facts,
-                      .name =
-                          kmr_ctl_facts_join(vm->pair->critical_nodes, " or "),
-                      .value = *missing
-                                   ? kmr_ctl_text("; no vote from %s", missing)
-                                   : "");
+        KMR_CTL_UNMET(facts, .name = critical, .value = why);
     }
 }
 

@@ -104,15 +104,14 @@ static void compare_cpus(struct kmr_ctl_facts *facts)
         return;
     }
     const char *baseline = find_baseline(cpus);
+    const char *action = "give the guests a common model, which "
+                         "`virsh cpu-baseline` computes";
 
-    KMR_CTL_UNMET(
-        facts,
-        .wanted =
-            baseline
-                ? kmr_ctl_text("use their common model in the domain XML: %s",
-                               baseline)
-                : "give the guests a common model, which "
-                  "`virsh cpu-baseline` computes");
+    if (baseline) {
+        action = kmr_ctl_text("use their common model in the domain XML: %s",
+                              baseline);
+    }
+    KMR_CTL_UNMET(facts, .wanted = action);
 }
 
 /*

@@ -135,8 +135,7 @@ static void check_encryption(struct kmr_ctl_facts *facts)
     bool secauth = g_str_equal(totem_option(totem, "secauth", "off"), "on");
     const char *cipher =
         totem_option(totem, "crypto_cipher", secauth ? "aes256" : "none");
-    bool is_knet =
-        g_str_equal(totem_option(totem, "transport", "knet"), "knet");
+    const char *transport = totem_option(totem, "transport", "knet");
 
     if (geteuid() != 0) {
         KMR_CTL_UNMET(facts, .row = "encryption-unknown",
@@ -147,14 +146,14 @@ static void check_encryption(struct kmr_ctl_facts *facts)
             facts, .row = "encryption-unknown",
             .value = "corosync does not answer, so its encryption is unknown",
             .command = "pcs cluster start");
-    } else if (g_str_equal(cipher, "none")) {
-        KMR_CTL_UNMET(
-            facts,
-            .wanted = is_knet
-                          ? ""
-                          : "change its transport to knet on all nodes, and ");
-    } else {
+    } else if (!g_str_equal(cipher, "none")) {
         kmr_ctl_condition_pass(facts, cipher);
+    } else if (g_str_equal(transport, "knet")) {
+        KMR_CTL_UNMET(facts);
+    } else {
+        KMR_CTL_UNMET(facts,
+                      .wanted =
+                          "change its transport to knet on all nodes, and ");
     }
 }
 

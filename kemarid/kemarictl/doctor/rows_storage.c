@@ -13,21 +13,8 @@
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define FULL_PERCENT 90U
 
-/*
- * Adds `name` to `seen`, the file systems and thin pools that were checked.
- * Returns false if it was there already.
- */
-static bool note_once(const char ***seen, const char *name)
-{
-    if (kmr_info_contains(*seen, name)) {
-        return false;
-    }
-    KMR_CTL_APPEND(*seen, name);
-    return true;
-}
-
 /* LVM's own errors can quote its configuration, so they are not passed on. */
-static void check_pool(struct kmr_ctl_facts *facts, const char ***seen,
+static void check_pool(struct kmr_ctl_facts *facts, GHashTable *seen,
                        const char *path)
 {
     struct kmr_ctl_lvm_volume volume;
@@ -41,8 +28,8 @@ static void check_pool(struct kmr_ctl_facts *facts, const char ***seen,
     if (!err) {
         /* Only a thin volume has a pool that can fill up. */
         if (!volume.pool[0] ||
-            !note_once(seen,
-                       kmr_ctl_text("%s/%s", volume.group, volume.pool))) {
+            !g_hash_table_add(seen, g_strdup_printf("%s/%s", volume.group,
+                                                    volume.pool))) {
             return;
         }
         err = CATCH(&error, kmr_ctl_lvm_space(&volume, &pool));
@@ -69,7 +56,7 @@ static void check_pool(struct kmr_ctl_facts *facts, const char ***seen,
     }
 }
 
-static void check_path(struct kmr_ctl_facts *facts, const char ***seen,
+static void check_path(struct kmr_ctl_facts *facts, GHashTable *seen,
                        const char *path)
 {
     struct stat file;
@@ -80,7 +67,9 @@ static void check_path(struct kmr_ctl_facts *facts, const char ***seen,
     if (kmr_ctl_lvm_is_volume(path)) {
         check_pool(facts, seen, path);
     } else if (!S_ISBLK(file.st_mode) &&
-               note_once(seen, kmr_ctl_text("%ju", (uintmax_t)file.st_dev))) {
+               g_hash_table_add(seen,
+                                g_strdup_printf("%ju",
+                                                (uintmax_t)file.st_dev))) {
         unsigned percent = kmr_file_used_percent(path, NULL);
 
         if (percent >= FULL_PERCENT) {
@@ -92,9 +81,11 @@ static void check_path(struct kmr_ctl_facts *facts, const char ***seen,
 
 static void check_files(struct kmr_ctl_facts *facts)
 {
-    const char **seen = NULL;
+    /* Each file system and each thin pool is checked only once. */
+    g_autoptr(GHashTable) seen =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
 
-    check_path(facts, &seen, STATE_DIR);
+    check_path(facts, seen, STATE_DIR);
     KMR_XML_EACH(primitive, facts->config, "resources//" KMR_CTL_CIB_VM) {
         KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
             kmr_ctl_definition_of_primitive(primitive);
@@ -104,7 +95,7 @@ static void check_files(struct kmr_ctl_facts *facts)
         }
         KMR_CTL_EACH_WRITABLE(disk, definition->domain) {
             if (disk->path) {
-                check_path(facts, &seen, disk->path);
+                check_path(facts, seen, disk->path);
             }
         }
         if (definition->file &&
