@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Implements `kemarictl attach`, which adds a disk or a NIC to a running VM.
- * device_change.h has the common steps, and hotplug.h explains their order.
- * `change->live` is the running domain, and `change->defined` the one for the
- * next boot.
+ * The check reads the device's file, plans the new definition, and checks the
+ * hosts. The run gives them their images, suspends the protection, stores the
+ * definition, and only then plugs the device in (hotplug.h says why).
+ *
+ * In a `change` (device_change.h), `live` is the running domain, and `defined`
+ * the one for the next boot. It is `done` if the guest has the device already.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -149,13 +152,15 @@ static kmr_err check_unique(const struct kmr_ctl_domain *domain,
 static kmr_err check_data_node(const struct kmr_ctl_device_change *change)
 {
     struct kmr_ctl_vm *vm = &change->op->vm;
-    const char *first = vm->unfinished.node;
+    const char *first = vm->unfinished.node; /* where the attach began */
     const struct kmr_ctl_replica *replica = kmr_ctl_vm_replica(vm, first);
+    bool has_moved = change->op->resuming && !g_str_equal(first, vm->primary);
+    bool is_kept_on_first = replica && replica->kept;
 
-    if (!change->op->resuming || g_str_equal(first, vm->primary)) {
+    if (!has_moved) {
         return kmr_ctl_vm_check_data(vm);
     }
-    if (change->done && !(replica && replica->kept)) {
+    if (change->done && !is_kept_on_first) {
         return 0;
     }
     return kmr_ctl_fail(
@@ -185,7 +190,7 @@ static kmr_err check_device(const struct kmr_ctl_device_change *change,
     }
     TRY(check_unique(change->live, device, change->name));
     TRY(check_unique(change->defined, device, change->name));
-    /* The file may describe another device by now. */
+    /* A repeated command must name the same device, but its file can change. */
     if (op->resuming &&
         !(g_str_equal(op->vm.unfinished.command, "attach") &&
           g_str_equal(op->vm.unfinished.operands.device, change->name))) {
@@ -253,11 +258,10 @@ static kmr_err derive_device(struct attachment *attachment)
     return 0;
 }
 
-/*
- * The guest must not write to a reserved disk before its QEMU is the holder.
- * Without `take`, this only tests that the storage has reservations.
- */
-static kmr_err reserve(const struct attachment *attachment, bool take)
+enum reserving { TEST_SUPPORT, TAKE_RESERVATION };
+
+/* The guest must not write to a reserved disk before its QEMU is the holder. */
+static kmr_err reserve(const struct attachment *attachment, enum reserving step)
 {
     const struct kmr_ctl_vm *vm = &attachment->change.op->vm;
 
@@ -274,9 +278,10 @@ static kmr_err reserve(const struct attachment *attachment, bool take)
                             "an RBD image or a named NBD export",
                             attachment->change.name);
     }
-    return kmr_ctl_program_run(take ? KMR_ARGV("kemari-reserve", "take",
-                                               generation, disk)
-                                    : KMR_ARGV("kemari-reserve", "show", disk),
+    return kmr_ctl_program_run(step == TEST_SUPPORT
+                                   ? KMR_ARGV("kemari-reserve", "show", disk)
+                                   : KMR_ARGV("kemari-reserve", "take",
+                                              generation, disk),
                                NULL, STORE_TIMEOUT_MS, NULL);
 }
 
@@ -310,12 +315,10 @@ static kmr_err check(struct kmr_ctl_operation *op)
     /* Copying files to the hosts must not delay other VMs' definitions. */
     op->defines_late = true;
     TRY(derive_device(attachment));
-    /*
-     * Only a writable disk needs images, and a NIC does without offline hosts.
-     */
+    /* Only a writable disk needs images. A NIC allows offline hosts. */
     change->provision.disk = attachment->writable ? change->name : "";
     change->provision.only_online = kmr_xml_is(device, "interface");
-    TRY(reserve(attachment, false));
+    TRY(reserve(attachment, TEST_SUPPORT));
     TRY(kmr_ctl_device_change_provision(change, false));
     if (!kmr_xml_is(device, "disk")) {
         return 0;
@@ -346,7 +349,10 @@ static kmr_err forget_target(const struct kmr_ctl_device_change *change)
     return 0;
 }
 
-/* Restores the definition, if libvirt has certainly not attached the device. */
+/*
+ * Restores the definition after the failure `err`, and returns `err`. It stays
+ * changed if the guest may have the device, or an earlier run has changed it.
+ */
 static kmr_err restore_definition(struct kmr_ctl_device_change *change, int err)
 {
     struct kmr_ctl_operation *op = change->op;
@@ -392,7 +398,7 @@ static kmr_err plug(struct attachment *attachment)
 
     TRY(kmr_ctl_device_change_copy(change));
     TRY(kmr_ctl_device_change_suspend(change));
-    TRY(reserve(attachment, true));
+    TRY(reserve(attachment, TAKE_RESERVATION));
     if (attachment->writable) {
         TRY(forget_target(change));
     }

@@ -3,7 +3,7 @@
  * Implements `kemarictl console`, which relays the terminal to a session of
  * `virsh console` (console_session.h). A connection to a dead host hangs for
  * minutes, so the command polls kemarid's status, and opens a session to each
- * new primary at once.
+ * new primary at once. relay() is the loop that does both.
  */
 #include <errno.h>
 #include <poll.h>
@@ -32,14 +32,14 @@
 #define ESCAPE ('\035') /* Ctrl-] */
 #define POLL_MS 200
 #define STATUS_TIMEOUT_MS 1000
-/* In this time, the status shows whether a session has ended with its QEMU. */
+/* The status needs this time to show that a session's QEMU has ended. */
 #define SETTLE_MS 3000u
 #define INPUT_MAX 65536u
 
 struct console {
     const char *vm;
-    char *domain;                  /* its UUID, or else its name */
-    bool force;                    /* for the first session */
+    const char *domain; /* its UUID, or else its name */
+    bool force;         /* --force applies only to the first session. */
     bool on_terminal, input_ended; /* These describe stdin. */
     bool done;                     /* The command ends. */
     GByteArray *input;             /* what the session has yet to take */
@@ -48,12 +48,12 @@ struct console {
     struct kmr_ctl_console_session session;
     char instance[KMR_UUID_MAX], node[KMR_NODE_MAX]; /* of its QEMU */
     char *uri;
-    uint64_t opened_ms;
-    uint64_t settled_ms; /* when its end counts as a failure */
+    uint64_t opened_ms;  /* 0 before the first session */
+    uint64_t settled_ms; /* Until then, its end is not acted on. */
     char *messages;      /* virsh's errors, once it has ended */
     bool connected;      /* virsh had reached libvirt. */
     bool may_reopen;     /* It had worked, so its end is no failure. */
-    bool waiting;        /* The user knows that there is no guest. */
+    bool waiting;        /* The guest was announced as out of reach. */
 };
 
 static bool write_all(int fd, const char *data, size_t size)
@@ -61,19 +61,19 @@ static bool write_all(int fd, const char *data, size_t size)
     while (size > 0) {
         ssize_t count = write(fd, data, size);
 
-        if (count < 0 && errno != EAGAIN) {
+        if (count >= 0) {
+            data += count;
+            size -= (size_t)count;
+        } else if (errno == EAGAIN) {
+            poll(&(struct pollfd){ .fd = fd, .events = POLLOUT }, 1, POLL_MS);
+        } else {
             return false;
         }
-        if (count < 0) {
-            poll(&(struct pollfd){ .fd = fd, .events = POLLOUT }, 1, POLL_MS);
-        }
-        data += MAX(count, 0);
-        size -= (size_t)MAX(count, 0);
     }
     return true;
 }
 
-/* A raw terminal needs the carriage returns. */
+/* Prints a notice on a line of its own. A raw terminal needs the CR. */
 static void announce(const struct console *console, const char *what,
                      const char *node)
 {
@@ -89,12 +89,12 @@ static void announce(const struct console *console, const char *what,
 static char *uri_of(const char *node, const char *local)
 {
     const char *remote = kmr_ctl_settings()->remote_uri;
-    GString *uri;
 
     if (strcmp(node, local) == 0) {
         return g_strdup(kmr_ctl_program_libvirt_uri());
     }
-    uri = g_string_new(remote[0] ? remote : REMOTE_URI_DEFAULT);
+    GString *uri = g_string_new(remote[0] ? remote : REMOTE_URI_DEFAULT);
+
     g_string_replace(uri, "{node}", node, 0);
     return g_string_free(uri, FALSE);
 }
@@ -189,6 +189,7 @@ static kmr_err follow(struct console *console)
     if (console->session.pid != 0) {
         return 0;
     }
+    /* The session has ended. Without a guest, that is no failure. */
     if (!runs || pair->stale || kmr_ctl_pair_status_is(pair, "holding")) {
         if (!console->waiting) {
             announce(console, "is out of reach; waiting for it", "");
@@ -226,6 +227,7 @@ static void read_input(struct console *console)
     }
 }
 
+/* Passes the pending input to virsh, and its output to the user. */
 static void serve_session(struct console *console)
 {
     GByteArray *input = console->input;
@@ -253,7 +255,7 @@ static bool wants_input(const struct console *console)
 
 static kmr_err relay(struct console *console, int signals)
 {
-    uint64_t due_ms = 0;
+    uint64_t due_ms = 0; /* of the next status; the first is read at once */
 
     while (!console->done) {
         struct pollfd fds[] = {
@@ -281,27 +283,27 @@ static kmr_err relay(struct console *console, int signals)
 }
 
 /* A signal stays pending until the terminal is restored, and then acts. */
-static kmr_err attach(struct console *console)
+static kmr_err relay_on_raw_terminal(struct console *console)
 {
     static const int numbers[] = { SIGHUP, SIGINT, SIGQUIT, SIGPIPE, SIGTERM };
-    KMR_CTL_FD_AUTO int signals = -1;
     struct termios saved, raw;
     sigset_t blocked, before;
-    int err;
 
     sigemptyset(&blocked);
     for (size_t i = 0; i < G_N_ELEMENTS(numbers); i++) {
         sigaddset(&blocked, numbers[i]);
     }
     sigprocmask(SIG_BLOCK, &blocked, &before);
-    signals = signalfd(-1, &blocked, SFD_CLOEXEC);
+    KMR_CTL_FD_AUTO int signals = signalfd(-1, &blocked, SFD_CLOEXEC);
+
     console->on_terminal = tcgetattr(STDIN_FILENO, &saved) == 0;
     if (console->on_terminal) {
         raw = saved;
         cfmakeraw(&raw);
         tcsetattr(STDIN_FILENO, TCSANOW, &raw);
     }
-    err = relay(console, signals);
+    int err = relay(console, signals);
+
     close_session(console);
     if (console->on_terminal) {
         tcsetattr(STDIN_FILENO, TCSANOW, &saved);
@@ -312,15 +314,6 @@ static kmr_err attach(struct console *console)
 }
 
 /* ---- The command ---- */
-
-/* virsh would take a name of digits for the number of another domain. */
-static char *domain_of(struct kmr_ctl_vm *vm)
-{
-    bool defined =
-        QUIETLY(kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION)) == 0;
-
-    return g_strdup(defined ? vm->definition->domain->uuid : vm->name);
-}
 
 static kmr_err check(struct kmr_ctl_vm *vm)
 {
@@ -357,10 +350,13 @@ static int console_main(const struct kmr_ctl_args *args)
     };
 
     TRY(kmr_ctl_error_report_call(check(&vm)));
-    console.domain = domain_of(&vm);
-    int status = kmr_ctl_error_report(attach(&console));
+    bool defined =
+        QUIETLY(kmr_ctl_vm_require(&vm, KMR_CTL_NEEDS_DEFINITION)) == 0;
 
-    g_free(console.domain);
+    /* virsh would take a name of digits for the number of another domain. */
+    console.domain = defined ? vm.definition->domain->uuid : vm.name;
+    int status = kmr_ctl_error_report(relay_on_raw_terminal(&console));
+
     g_free(console.uri);
     g_free(console.messages);
     return status;

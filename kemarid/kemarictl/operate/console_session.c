@@ -14,7 +14,7 @@
 
 #include <glib.h>
 
-#include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
 
 /*
  * virsh has one exit status for all errors. So it is told to print this mark
@@ -45,22 +45,19 @@ kmr_err kmr_ctl_console_session_open(struct kmr_ctl_console_session *session,
     g_autofree char *commands =
         g_strdup_printf("echo --err " MARK "; console --domain %s%s", domain,
                         force ? " --force" : "");
-    int log = memfd_create("virsh", MFD_CLOEXEC), pty = -1;
+    KMR_CTL_FD_AUTO int log = memfd_create("virsh", MFD_CLOEXEC);
+    int pty = -1;
     pid_t pid = log < 0 ? -1 : forkpty(&pty, NULL, NULL, NULL);
 
     if (pid == 0) {
         run_virsh(log, uri, commands);
     }
     if (pid < 0) {
-        int err = -errno;
-
-        if (log >= 0) {
-            close(log);
-        }
-        return kmr_ctl_fail(err, "cannot run virsh: %s", strerror(-err));
+        return kmr_ctl_fail(-errno, "cannot run virsh: %s", strerror(errno));
     }
     fcntl(pty, F_SETFL, O_NONBLOCK);
-    *session = (struct kmr_ctl_console_session){ pid, pty, log };
+    *session =
+        (struct kmr_ctl_console_session){ pid, pty, kmr_ctl_fd_steal(&log) };
     return 0;
 }
 
@@ -89,13 +86,11 @@ bool kmr_ctl_console_session_close(struct kmr_ctl_console_session *session,
     close(session->log);
     *session = (struct kmr_ctl_console_session){ 0 };
     mark = strstr(text, MARK);
-    if (ret_messages) {
-        g_autoptr(GString) messages =
-            g_string_new(mark ? mark + strlen(MARK) : text);
+    g_autoptr(GString) messages =
+        g_string_new(mark ? mark + strlen(MARK) : text);
 
-        g_string_replace(messages, "error: ", "", 0);
-        g_string_replace(messages, "\r", "", 0);
-        *ret_messages = g_strdup(g_strstrip(messages->str));
-    }
+    g_string_replace(messages, "error: ", "", 0);
+    g_string_replace(messages, "\r", "", 0);
+    *ret_messages = g_strdup(g_strstrip(messages->str));
     return mark != NULL;
 }

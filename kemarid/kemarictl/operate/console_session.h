@@ -35,7 +35,7 @@ bool kmr_ctl_console_session_is_ready(
 
 /*
  * Ends an open session without waiting for its host. Returns true if virsh had
- * reached libvirt. Gets virsh's messages to g_free(), unless that is NULL.
+ * reached libvirt. Gets virsh's messages to g_free().
  */
 bool kmr_ctl_console_session_close(struct kmr_ctl_console_session *session,
                                    char **ret_messages);

@@ -13,7 +13,7 @@
 #define UNPLUG_TIMEOUT_MS 30000
 
 /*
- * Refuses to detach the last writable disk, unless the disks are just shared. A
+ * Refuses to detach the last writable disk of reserved or replicated storage. A
  * reservation needs a disk. A replica without one counts as empty, so its UEFI
  * variables could be overwritten.
  */

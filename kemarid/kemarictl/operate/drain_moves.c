@@ -17,7 +17,8 @@
 #include "kemarictl/vm/move.h"
 
 #define STALL_MS 300000u /* The drain fails after this time without progress. */
-#define OBSTACLE_MS 5000u /* A shorter one, as from a restart, is ignored. */
+/* A spare's obstacle counts after this time. A restart causes a brief one. */
+#define OBSTACLE_MS 5000u
 
 /* A VM that has yet to leave the node. */
 struct move {
@@ -26,10 +27,10 @@ struct move {
 };
 
 /* Each VM gets the request, so that no spare starts or stays on the node. */
-static void request_moves(const struct kmr_ctl_operation *op, bool cancel)
+static void send_to_all(const struct kmr_ctl_operation *op,
+                        struct kmr_move_request request)
 {
     const struct kmr_ctl_drain *drain = op->state;
-    struct kmr_move_request request = { .cancel = cancel };
 
     g_strlcpy(request.from, drain->node, sizeof(request.from));
     KMR_INFO_EACH(pair, op->vm.cluster.status->pairs) {
@@ -43,13 +44,13 @@ void kmr_ctl_drain_renew_moves(struct kmr_ctl_operation *op)
 
     if (kmr_now_ms() >= drain->renewed_ms + KMR_CTL_MOVE_RENEW_MS) {
         drain->renewed_ms = kmr_now_ms();
-        request_moves(op, false);
+        send_to_all(op, (struct kmr_move_request){ .cancel = false });
     }
 }
 
 void kmr_ctl_drain_cancel_moves(struct kmr_ctl_operation *op)
 {
-    request_moves(op, true);
+    send_to_all(op, (struct kmr_move_request){ .cancel = true });
 }
 
 void kmr_ctl_drain_obey_cancel(void *op)
@@ -75,27 +76,23 @@ static void keep_moving(void *data)
     }
     kmr_ctl_drain_cancel_moves(op);
     printf("Interrupted: %s stays in service\n", drain->node);
-    kmr_ctl_interrupt_hold(false);
+    kmr_ctl_interrupt_hold(false); /* The pending signal acts here. */
 }
 
-/* Prints the progress, and returns false once the move has ended. */
-static bool report_progress(const struct kmr_info_pair *pair, const char *node,
-                            struct move *move)
+/* If the VM's move has ended, this prints how, and returns true. */
+static bool report_end(const struct kmr_info_pair *pair, const char *node)
 {
     if (kmr_ctl_pair_status_is(pair, "stopped")) {
         printf("%s has stopped\n", pair->name);
-        return false;
+        return true;
     }
     if (kmr_ctl_pair_status_is_fresh(pair, "protected") &&
         !kmr_ctl_drain_uses(pair, node)) {
         printf("%s is protected on %s and %s\n", pair->name, pair->primary.node,
                pair->standby.node);
-        return false;
+        return true;
     }
-    g_autofree char *progress = kmr_ctl_move_progress(pair);
-
-    kmr_ctl_wait_progress(&move->line, "%s: %s", pair->name, progress);
-    return true;
+    return false;
 }
 
 /* Returns true once a protected VM's spare has had an obstacle for a while. */
@@ -130,9 +127,11 @@ static kmr_err follow(struct kmr_ctl_operation *op,
         move = g_new0(struct move, 1);
         g_hash_table_insert(moves, g_strdup(pair->name), move);
     }
-    if (report_progress(pair, drain->node, move)) {
+    if (!report_end(pair, drain->node)) {
         KMR_CTL_PLAN_AUTO struct kmr_ctl_plan risk = {};
+        g_autofree char *progress = kmr_ctl_move_progress(pair);
 
+        kmr_ctl_wait_progress(&move->line, "%s: %s", pair->name, progress);
         if (!is_stuck(pair, move)) {
             return 0;
         }
@@ -160,7 +159,7 @@ kmr_err kmr_ctl_drain_move_vms(struct kmr_ctl_operation *op)
     const struct kmr_ctl_drain *drain = op->state;
     struct kmr_ctl_cluster *cluster = &op->vm.cluster;
     struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS };
-    g_autoptr(GHashTable) moves =
+    g_autoptr(GHashTable) moves = /* a struct move for each VM's name */
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, g_free);
 
     /* The moves go on during a question, so a late answer costs no copy. */
@@ -169,9 +168,7 @@ kmr_err kmr_ctl_drain_move_vms(struct kmr_ctl_operation *op)
         KMR_CTL_SCRATCH_SCOPE;
 
         QUIETLY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_STATUS));
-        /*
-         * Only a quorate and settled status proves that no VM needs the node.
-         */
+        /* Only a quorate, settled status proves that no VM needs the node. */
         bool is_certain = cluster->status->quorate;
 
         KMR_INFO_EACH(pair, cluster->status->pairs) {

@@ -8,7 +8,6 @@
 
 #include "kemarictl/guard/judge.h"
 #include "kemarictl/run/operation.h"
-#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/timestamp.h"
@@ -38,17 +37,18 @@ static kmr_err check_handover(struct kmr_ctl_operation *op)
     return ask_kemarid(op);
 }
 
-/* Returns what the guard would have against a handover, or "". */
-static const char *find_objection(struct kmr_ctl_vm *vm)
+static void warn_if_handover_is_refused(struct kmr_ctl_operation *op)
 {
     KMR_CTL_PLAN_AUTO struct kmr_ctl_plan plan = {};
+    g_autofree char *objection = NULL;
 
-    KMR_CTL_PLAN(&plan, KMR_CTL_MOVE, .vm = vm->name, .asked = true);
-    QUIETLY(kmr_ctl_cluster_load(&vm->cluster, KMR_CTL_CLUSTER_CIB));
-    char *objection = NULL;
-
-    CATCH(&objection, kmr_ctl_judge_plan(&vm->cluster, &plan, false, NULL));
-    return objection ? kmr_ctl_keep(objection, g_free) : "";
+    KMR_CTL_PLAN(&plan, KMR_CTL_MOVE, .vm = op->vm.name, .asked = true);
+    QUIETLY(kmr_ctl_cluster_load(&op->vm.cluster, KMR_CTL_CLUSTER_CIB));
+    CATCH(&objection, kmr_ctl_judge_plan(&op->vm.cluster, &plan, false, NULL));
+    if (objection && *objection) {
+        kmr_ctl_plan_note(&op->plan, "WARNING: a handover is refused: %s",
+                          objection);
+    }
 }
 
 /* A takeover never waits for the guard. Only its dry run asks that. */
@@ -63,12 +63,8 @@ static kmr_err check_takeover(struct kmr_ctl_operation *op)
     if (*warning) {
         kmr_ctl_plan_note(&op->plan, "WARNING: %s", warning);
     }
-    const char *objection =
-        op->dry_run && !*pair->network.reason ? find_objection(&op->vm) : "";
-
-    if (*objection) {
-        kmr_ctl_plan_note(&op->plan, "WARNING: a handover is refused: %s",
-                          objection);
+    if (op->dry_run && !*pair->network.reason) {
+        warn_if_handover_is_refused(op);
     }
     return 0;
 }

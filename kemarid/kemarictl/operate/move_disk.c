@@ -246,16 +246,17 @@ static kmr_err check(struct kmr_ctl_operation *op)
     if (turn_around(move)) {
         return plan_undo(op);
     }
-    struct found **links = NULL;
-
     change->done = g_str_equal(move->old, move->new);
     if (change->done) {
+        /* The definition has the new path, but a host may have only a link. */
+        struct found **links = NULL;
+
         TRY(run_step(move, "query", &links));
-    }
-    if (change->done && !links && !op->resuming) {
-        kmr_ctl_plan_summarize(&op->plan, "disk %s of %s stays at %s.",
-                               change->name, change->vm, move->new);
-        return 0;
+        if (!links && !op->resuming) {
+            kmr_ctl_plan_summarize(&op->plan, "disk %s of %s stays at %s.",
+                                   change->name, change->vm, move->new);
+            return 0;
+        }
     }
     kmr_ctl_plan_summarize(&op->plan, "disk %s of %s moves to %s on each host.",
                            change->name, change->vm, move->new);
@@ -343,8 +344,9 @@ static kmr_err hand_over(struct kmr_ctl_operation *op)
 static kmr_err advance(struct kmr_ctl_move_disk *move, struct found **left)
 {
     struct kmr_ctl_vm *vm = &move->change.op->vm;
+    bool only_primary = !left[1] && g_str_equal(left[0]->node, vm->primary);
 
-    if (left[1] || !g_str_equal(left[0]->node, vm->primary)) {
+    if (!only_primary) {
         return kmr_ctl_device_change_end(&move->change, swap_idle(move, left));
     }
     TRY(await_standby(vm));

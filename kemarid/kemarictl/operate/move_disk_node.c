@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Changes one host's files for `kemarictl move-disk`.
+ * Changes one host's files for `kemarictl move-disk`. The header describes the
+ * steps, and run_step() has the function of each.
  *
- * A second link to the old image, the way back, exists until the move is
- * complete. Going back only renames, so it works on a full file system.
+ * "The link" is the symbolic link to the old image at the new path. "The way
+ * back" is a second one beside it, which exists until the move is complete.
+ * Going back only renames, so it works on a full file system.
  */
 #include "kemarictl/operate/move_disk_node.h"
 
@@ -23,7 +25,7 @@
 
 #define BACK_SUFFIX ".kemari-old"
 #define UNDONE_SUFFIX ".kemari-undone"
-/* A move has 30 s to close a replica, and kemarid ends a task after 60 s. */
+/* kemarid ends a task after 60 s, so a replica gets half of that to close. */
 #define CLOSE_TIMEOUT_MS 30000u
 #define INSPECT_TIMEOUT_MS 15000
 
@@ -66,14 +68,16 @@ static kmr_err refuse_used(const struct task *task)
                         task->new);
 }
 
+static kmr_err fail_to_create(const struct task *task)
+{
+    return errno == EEXIST ? refuse_used(task)
+                           : kmr_ctl_error_file("create", task->new, -errno);
+}
+
 /* Makes a change durable. `result` is that of its system call. */
 static kmr_err commit(const struct task *task, int result)
 {
-    if (result == 0 && fsync(task->directory) == 0) {
-        return 0;
-    }
-    return errno == EEXIST ? refuse_used(task)
-                           : kmr_ctl_error_file("create", task->new, -errno);
+    return result || fsync(task->directory) ? fail_to_create(task) : 0;
 }
 
 /* ---- The replica ---- */
@@ -148,31 +152,30 @@ static bool has_used_link(struct task *task)
 
 /* ---- Forward ---- */
 
-static kmr_err check(struct task *task)
+static kmr_err check_unused(struct task *task)
 {
-    return has_entry(task, task->name) && !links_to_old(task, task->name)
-               ? refuse_used(task)
-               : 0;
+    bool is_taken =
+        has_entry(task, task->name) && !links_to_old(task, task->name);
+
+    return is_taken ? refuse_used(task) : 0;
 }
 
 static kmr_err remove_link(struct task *task)
 {
-    return links_to_old(task, task->name) && !needs_link(task)
-               ? commit(task, unlinkat(task->directory, task->name, 0))
-               : check(task);
+    if (links_to_old(task, task->name) && !needs_link(task)) {
+        return commit(task, unlinkat(task->directory, task->name, 0));
+    }
+    return check_unused(task);
 }
 
 static kmr_err create_link(struct task *task)
 {
-    int result = has_used_link(task)
-                     ? 0
-                     : symlinkat(task->old, task->directory, task->name);
-
-    if (result == 0) {
-        unlinkat(task->directory, task->back, 0);
-        result = symlinkat(task->old, task->directory, task->back);
+    if (!has_used_link(task) &&
+        symlinkat(task->old, task->directory, task->name) != 0) {
+        return fail_to_create(task);
     }
-    return commit(task, result);
+    unlinkat(task->directory, task->back, 0);
+    return commit(task, symlinkat(task->old, task->directory, task->back));
 }
 
 static kmr_err query(struct task *task)
@@ -271,11 +274,12 @@ static kmr_err revert(struct task *task)
             return kmr_ctl_error_file("keep", task->new, -errno);
         }
     }
+    /* A hard link to the way back needs no inode, and replaces the image. */
     unlinkat(directory, task->empty, 0);
-    /* A hard link to the symbolic link needs no new inode. */
-    TRY(commit(task,
-               linkat(directory, task->back, directory, task->empty, 0) ||
-                   renameat(directory, task->empty, directory, task->name)));
+    if (linkat(directory, task->back, directory, task->empty, 0) != 0) {
+        return fail_to_create(task);
+    }
+    TRY(commit(task, renameat(directory, task->empty, directory, task->name)));
     TRY(reinspect_replica(vm));
 
     /*
@@ -312,11 +316,11 @@ static kmr_err run_step(struct task *task)
         const char *name;
         kmr_err (*run)(struct task *task);
     } steps[] = {
-        { "check", check },       { "unlink", remove_link },
-        { "link", create_link },  { "query", query },
-        { "replace", replace },   { "finish", finish },
-        { "origin", get_origin }, { "moved", get_moved },
-        { "revert", revert },     { "clean", clean },
+        { "check", check_unused }, { "unlink", remove_link },
+        { "link", create_link },   { "query", query },
+        { "replace", replace },    { "finish", finish },
+        { "origin", get_origin },  { "moved", get_moved },
+        { "revert", revert },      { "clean", clean },
     };
 
     for (size_t i = 0; i < G_N_ELEMENTS(steps); i++) {

@@ -160,16 +160,18 @@ static kmr_err check_stop(struct kmr_ctl_operation *op)
     return 0;
 }
 
-/* Kills the guest if it runs, and returns what the stop waits for, or NULL. */
-static const char *kill_guest(struct kmr_ctl_vm *vm, const char *node)
+/* Returns the outcome as a line of progress. */
+static const char *kill_guest(struct kmr_ctl_vm *vm)
 {
     char *refusal = NULL;
 
-    if (QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 && vm->primary[0] &&
-        !vm->pair->stale) {
-        CATCH(&refusal, kmr_ctl_vm_ask_primary(vm, "destroy"));
-        return refusal ? kmr_ctl_keep(refusal, g_free) : "forced off";
-    }
+    CATCH(&refusal, kmr_ctl_vm_ask_primary(vm, "destroy"));
+    return refusal ? kmr_ctl_keep(refusal, g_free) : "forced off";
+}
+
+/* Returns what the stop waits for after the guest's end, or NULL. */
+static const char *explain_wait(struct kmr_ctl_vm *vm, const char *node)
+{
     if (kmr_ctl_pair_status_has_stuck_qemu(vm->pair)) {
         return kmr_ctl_text("waiting for its QEMU to exit: %s",
                             vm->pair->reason);
@@ -209,7 +211,9 @@ static kmr_err force_off(struct kmr_ctl_vm *vm)
             return kmr_ctl_fail(-EBUSY, "%s was started again meanwhile",
                                 vm->name);
         }
-        const char *progress = kill_guest(vm, node);
+        bool runs = QUIETLY(kmr_ctl_vm_refresh(vm)) == 0 && vm->primary[0] &&
+                    !vm->pair->stale;
+        const char *progress = runs ? kill_guest(vm) : explain_wait(vm, node);
 
         if (!progress) {
             break;

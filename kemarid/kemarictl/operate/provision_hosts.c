@@ -15,7 +15,10 @@ static kmr_err measure(const struct kmr_ctl_vm *vm,
 {
     provision->source =
         vm->generation == 0 ? vm->definition->origin : kmr_ctl_vm_data_node(vm);
-    for (unsigned i = 0; !provision->source && i < vm->replica_count; i++) {
+    if (provision->source) {
+        return kmr_ctl_provision_ask_sizes(provision);
+    }
+    for (unsigned i = 0; i < vm->replica_count; i++) {
         if (vm->replicas[i].current && vm->replicas[i].unusable) {
             return kmr_ctl_fail(
                 -ENOENT,
@@ -26,13 +29,10 @@ static kmr_err measure(const struct kmr_ctl_vm *vm,
                 vm->replicas[i].node, vm->name, vm->name);
         }
     }
-    if (!provision->source) {
-        return kmr_ctl_fail(-ESTALE,
-                            "no online node has a current replica of %s; "
-                            "see: kemarictl status %s",
-                            vm->name, vm->name);
-    }
-    return kmr_ctl_provision_ask_sizes(provision);
+    return kmr_ctl_fail(-ESTALE,
+                        "no online node has a current replica of %s; "
+                        "see: kemarictl status %s",
+                        vm->name, vm->name);
 }
 
 static kmr_err check(struct kmr_ctl_operation *op)

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Implements `reboot`. It only asks the guest to shut down. kemarid then boots
- * it from its definition, so the command may be killed at any time.
+ * Implements `reboot`. It stores a request in the CIB, and asks the guest to
+ * shut down. kemarid then boots it from its definition. The command only waits
+ * for that, so it may be killed at any time.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -11,6 +12,7 @@
 #include "core/pair_timing.h"
 #include "kemarictl/run/operation.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/scratch.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/on_poweroff.h"
@@ -20,7 +22,7 @@
 struct reboot {
     unsigned shutdown_s;         /* the guest's time to shut down */
     char instance[KMR_UUID_MAX]; /* the QEMU that has the old guest */
-    char *domain;                /* virsh's option for that QEMU, or NULL */
+    const char *domain;          /* its "--domain=NUMBER", once it was asked */
 };
 
 static bool is_running(const struct kmr_ctl_vm *vm)
@@ -67,18 +69,20 @@ static kmr_err check(struct kmr_ctl_operation *op)
  */
 static kmr_err ask_guest(struct reboot *reboot, const struct kmr_ctl_vm *vm)
 {
-    const char *mode = reboot->domain ? "--mode=acpi" : NULL;
+    g_autofree char *number = NULL;
 
-    if (!reboot->domain) {
-        g_autofree char *number = NULL;
-
-        TRY(kmr_ctl_remote_virsh(vm->primary, KMR_ARGV("domid", vm->name), NULL,
-                                 &number));
-        reboot->domain = g_strconcat("--domain=", g_strstrip(number), NULL);
+    if (reboot->domain) {
+        return kmr_ctl_remote_virsh(vm->primary,
+                                    KMR_ARGV("shutdown", reboot->domain,
+                                             "--mode=acpi"),
+                                    NULL, NULL);
     }
+    TRY(kmr_ctl_remote_virsh(vm->primary, KMR_ARGV("domid", vm->name), NULL,
+                             &number));
+    reboot->domain = kmr_ctl_text("--domain=%s", g_strstrip(number));
     return kmr_ctl_remote_virsh(vm->primary,
-                                KMR_ARGV("shutdown", reboot->domain, mode),
-                                NULL, NULL);
+                                KMR_ARGV("shutdown", reboot->domain), NULL,
+                                NULL);
 }
 
 /*
@@ -94,18 +98,18 @@ static kmr_err follow(struct reboot *reboot, const struct kmr_ctl_vm *vm,
     TRY(kmr_ctl_uptime_check(guests));
     if (vm->instance[0]) {
         g_strlcpy(reboot->instance, vm->instance, sizeof(reboot->instance));
-        g_clear_pointer(&reboot->domain, g_free);
+        reboot->domain = NULL;
     }
     return 0;
 }
 
-/* A guest that is still booting misses the button, so that is repeated. */
+/* Repeats the request until the guest has ended: a booting guest misses it. */
 static kmr_err shut_down(struct reboot *reboot, struct kmr_ctl_vm *vm,
                          json_t *guests)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = reboot->shutdown_s * 1000 };
     g_autofree char *failure = NULL;
-    uint64_t due_ms = 0;
+    uint64_t due_ms = 0; /* of the next request */
 
     g_strlcpy(reboot->instance, vm->instance, sizeof(reboot->instance));
     while (kmr_ctl_wait_next(&wait)) {
@@ -184,9 +188,7 @@ static kmr_err run(struct kmr_ctl_operation *op)
     printf("%s: booting\n", vm->name);
     int err = await_boot(vm, reboot->instance);
 
-    /*
-     * Deletes the request, which is left if the guest has ended in another way.
-     */
+    /* The request is still in the CIB if the guest ended in another way. */
     kmr_ctl_on_poweroff_take_reboot(&vm->cluster, vm->name);
     TRY(err);
     printf("%s runs on %s\n", vm->name, vm->primary);
@@ -195,13 +197,6 @@ static kmr_err run(struct kmr_ctl_operation *op)
                vm->name);
     }
     return 0;
-}
-
-static void clear(void *state)
-{
-    struct reboot *reboot = state;
-
-    g_free(reboot->domain);
 }
 
 KMR_CTL_COMMAND(reboot) = {
@@ -215,5 +210,4 @@ KMR_CTL_COMMAND(reboot) = {
     .state_size = sizeof(struct reboot),
     .check = check,
     .run = run,
-    .clear = clear,
 };

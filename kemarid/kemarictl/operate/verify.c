@@ -175,18 +175,18 @@ static kmr_err check(struct kmr_ctl_operation *op)
             -EINVAL, "%s has shared disks: there are no replicas to compare",
             vm->name);
     }
-    if (!keep && !vm->is_protected &&
-        !kmr_ctl_command_flag(op->args, "--cancel")) {
-        return kmr_ctl_fail(
-            -EAGAIN,
-            "%s is %s, but only a protected VM can be verified; run "
-            "kemarictl protect %s",
-            vm->name, kmr_ctl_pair_status_state(vm->pair), vm->name);
+    if (keep) {
+        return *vm->pair->verify.mismatch ? plan_repair(vm, keep, &op->plan)
+                                          : 0;
     }
-    if (!keep || !*vm->pair->verify.mismatch) {
+    if (vm->is_protected || kmr_ctl_command_flag(op->args, "--cancel")) {
         return 0;
     }
-    return plan_repair(vm, keep, &op->plan);
+    return kmr_ctl_fail(
+        -EAGAIN,
+        "%s is %s, but only a protected VM can be verified; run "
+        "kemarictl protect %s",
+        vm->name, kmr_ctl_pair_status_state(vm->pair), vm->name);
 }
 
 static kmr_err verify(struct kmr_ctl_operation *op)
