@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Parses the command line of kemarictl into a struct kmr_ctl_args. */
+/*
+ * Parses the command line of kemarictl into a struct kmr_ctl_args (command.h).
+ * Each word is an option, a part of the command's name, or else an operand. The
+ * request for kemarid is built along the way, and the whole is checked last.
+ * A function that returns int gives 0, or prints why it gives KMR_CTL_USAGE.
+ */
 #include <stdio.h>
 #include <string.h>
 
@@ -48,10 +53,7 @@ static int unknown_command(const char *name)
     return kmr_ctl_command_usage_error(NULL, "unknown command %s", name);
 }
 
-/*
- * Adds a word to the command's `name`, and sets the command if that is complete
- * now. Returns 0 or KMR_CTL_USAGE.
- */
+/* Adds a word to `name`, and sets the command if that completes its name. */
 static int add_name(struct kmr_ctl_args *args, GString *name, const char *word)
 {
     g_string_append(name, word);
@@ -90,6 +92,7 @@ static void count_operands(const struct kmr_ctl_command *command, int *ret_min,
     }
 }
 
+/* Only --output-as may precede the name, when `command` is still NULL. */
 static const struct kmr_ctl_option *find_option(
     const struct kmr_ctl_command *command, const char *arg)
 {
@@ -128,14 +131,13 @@ static const char *convert_operand(const struct kmr_ctl_args *args,
                            ? words[args->operand_count]
                            : "";
 
-    if ((!strstr(word, "VM") && !strstr(word, "DOMAIN")) ||
-        !kmr_vm_id_is_domain_name(arg)) {
-        return arg;
+    if ((strstr(word, "VM") || strstr(word, "DOMAIN")) &&
+        kmr_vm_id_is_domain_name(arg)) {
+        return kmr_ctl_keep(kmr_vm_id(arg), g_free);
     }
-    return kmr_ctl_keep(kmr_vm_id(arg), g_free);
+    return arg;
 }
 
-/* `args->request` collects the arguments for kemarid. */
 static void insert_into_request(struct kmr_ctl_args *args, int index,
                                 const char *arg)
 {
@@ -153,7 +155,6 @@ static int check_room(const struct kmr_ctl_args *args)
     return 0;
 }
 
-/* Returns 0 or KMR_CTL_USAGE. */
 static int add_option(struct kmr_ctl_args *args, const char *arg)
 {
     const struct kmr_ctl_option *option = find_option(args->command, arg);
@@ -172,7 +173,6 @@ static int add_option(struct kmr_ctl_args *args, const char *arg)
     return 0;
 }
 
-/* Returns 0 or KMR_CTL_USAGE. */
 static int add_operand(struct kmr_ctl_args *args, const char *arg)
 {
     int min, max;
@@ -191,9 +191,8 @@ static int add_operand(struct kmr_ctl_args *args, const char *arg)
 
 /* ---- The whole line ---- */
 
-static int validate(struct kmr_ctl_args *args)
+static int check_operand_count(const struct kmr_ctl_args *args)
 {
-    const char *format = kmr_ctl_command_value(args, "--output-as");
     const struct kmr_ctl_command *command = args->command;
     int min, max;
 
@@ -210,6 +209,13 @@ static int validate(struct kmr_ctl_args *args)
                                            args->operand_count < min ? "few"
                                                                      : "many");
     }
+    return 0;
+}
+
+static int set_format(struct kmr_ctl_args *args)
+{
+    const char *format = kmr_ctl_command_value(args, "--output-as");
+
     if (!format || strcmp(format, "text") == 0) {
         args->format = KMR_CTL_TEXT;
     } else if (strcmp(format, "json") == 0) {
@@ -218,7 +224,7 @@ static int validate(struct kmr_ctl_args *args)
         args->format = KMR_CTL_XML;
     } else {
         return kmr_ctl_command_usage_error(
-            command, "--output-as must be text, json or xml");
+            args->command, "--output-as must be text, json or xml");
     }
     return 0;
 }
@@ -245,7 +251,7 @@ static bool print_information(const struct kmr_ctl_command *command,
     return true;
 }
 
-/* A single dash is an operand. Returns 0 or KMR_CTL_USAGE. */
+/* A single dash is an operand. */
 static int add_word(struct kmr_ctl_args *args, GString *name, const char *word)
 {
     if (word[0] == '-' && word[1] != '\0') {
@@ -284,6 +290,7 @@ int kmr_ctl_command_dispatch(int argc, char **argv,
                 name->str);
         return KMR_CTL_USAGE;
     }
-    TRY(validate(&args));
+    TRY(check_operand_count(&args));
+    TRY(set_format(&args));
     return run(&args);
 }

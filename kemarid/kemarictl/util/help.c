@@ -46,13 +46,10 @@ static void print_everyday(void)
 {
     puts("\nEveryday commands:");
     for (const char *const *name = everyday; *name; name++) {
-        for (const GList *link = kmr_ctl_command_list(); link;
-             link = link->next) {
-            const struct kmr_ctl_command *c = link->data;
+        const struct kmr_ctl_command *command = kmr_ctl_command_find(*name);
 
-            if (strcmp(c->name, *name) == 0) {
-                print_summary(c, "");
-            }
+        if (command) {
+            print_summary(command, "");
         }
     }
 }

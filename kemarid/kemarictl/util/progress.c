@@ -58,6 +58,7 @@ static double get_rate(void)
                : (double)(work.last.done - work.older.done) * 1000 / (double)ms;
 }
 
+/* Returns the seconds that are left, or 0 if that is unknown. */
 static double predict_s(uint64_t total)
 {
     return get_rate() > 0 && total > work.last.done
@@ -78,9 +79,7 @@ static void append_bytes(GString *line, double bytes)
     g_string_append_printf(line, "%.1f %s", bytes, units[unit]);
 }
 
-/*
- * Adds the time that is left, prints the line, and sets when the next is due.
- */
+/* Adds the time left, prints the line, and sets when the next one is due. */
 static void show(GString *line, double left_s)
 {
     if (left_s > 2 * 3600) {
@@ -103,12 +102,11 @@ static void show(GString *line, double left_s)
 void kmr_ctl_progress_bytes(const char *label, uint64_t done_bytes,
                             uint64_t total_bytes)
 {
-    g_autoptr(GString) line = NULL;
-
     if (!advance(label, done_bytes)) {
         return;
     }
-    line = g_string_new(label);
+    g_autoptr(GString) line = g_string_new(label);
+
     g_string_append(line, ": ");
     if (total_bytes != 0) {
         double share = MIN((double)done_bytes / (double)total_bytes, 1);
@@ -127,12 +125,11 @@ void kmr_ctl_progress_bytes(const char *label, uint64_t done_bytes,
 void kmr_ctl_progress_percent(const char *label, uint64_t percent,
                               uint64_t left_s)
 {
-    g_autoptr(GString) line = NULL;
-
     if (!advance(label, percent)) {
         return;
     }
-    line = g_string_new(NULL);
+    g_autoptr(GString) line = g_string_new(NULL);
+
     g_string_printf(line, "%s: %d%%", label, (int)percent);
     if (get_rate() >= 1) {
         g_string_append_printf(line, ", %.1f%%/s", get_rate());

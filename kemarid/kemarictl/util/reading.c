@@ -145,8 +145,6 @@ static int forward(const char *command, const struct kmr_ctl_args *args,
 {
     g_autoptr(GString) request = g_string_new(NULL);
     g_autoptr(GString) reply = g_string_new(NULL);
-    const char *trailer;
-    int err;
 
     g_string_printf(request, "%zu%c%s%c", kmr_ctl_terminal_columns(), '\0',
                     command, '\0');
@@ -157,7 +155,8 @@ static int forward(const char *command, const struct kmr_ctl_args *args,
         return kmr_ctl_error_usage(
             kmr_ctl_fail(-E2BIG, "the arguments exceed %d bytes", REQUEST_MAX));
     }
-    err = exchange(request, reply);
+    int err = exchange(request, reply);
+
     if (err == -ENOTCONN) {
         return -1;
     }
@@ -167,27 +166,29 @@ static int forward(const char *command, const struct kmr_ctl_args *args,
             "kemarid did not answer in time, or serves too many readers; try "
             "again"));
     }
-    trailer = strchr(reply->str, '\0') + 1;
+    const char *trailer = strchr(reply->str, '\0') + 1;
+    const char *errors = trailer + 1;
+    int status = (unsigned char)trailer[0];
+
     printf("%s%s", heading, reply->str);
-    *ret_failed = fflush(stdout) != 0 || (trailer[0] && trailer[1]);
-    fputs(trailer + 1, stderr);
-    return (unsigned char)trailer[0];
+    *ret_failed = fflush(stdout) != 0 || (status != 0 && *errors);
+    fputs(errors, stderr);
+    return status;
 }
 
 int kmr_ctl_reading_forward(const struct kmr_ctl_args *args)
 {
-    /*
-     * `watch` is repeated here, because kemarid serves few readers at a time.
-     */
-    bool repeats = strcmp(args->command->name, "watch") == 0, failed;
+    /* `watch` repeats here, because kemarid serves few readers at a time. */
+    bool repeats = strcmp(args->command->name, "watch") == 0;
     const char *command = repeats ? "status" : args->command->name;
     const char *heading = repeats && isatty(STDOUT_FILENO) ? CLEAR_SCREEN : "";
-    int status;
+    bool failed;
 
     if (!only_reads(command, args)) {
         return -1;
     }
-    status = forward(command, args, heading, &failed);
+    int status = forward(command, args, heading, &failed);
+
     while (repeats && !failed) {
         poll(NULL, 0, WATCH_INTERVAL_MS);
         status = forward(command, args, heading, &failed);
@@ -222,19 +223,20 @@ static int run_request(void)
 {
     g_autoptr(GString) request = g_string_new(NULL);
     g_autoptr(GPtrArray) words = g_ptr_array_new();
-    bool complete;
 
-    alarm(REQUEST_TIMEOUT_S);
-    complete = read_all(STDIN_FILENO, REQUEST_MAX, request);
+    alarm(REQUEST_TIMEOUT_S); /* SIGALRM ends a child whose reader stalls. */
+    bool complete = read_all(STDIN_FILENO, REQUEST_MAX, request);
+    bool ends_with_nul = request->len > 0 && !request->str[request->len - 1];
+
     alarm(0);
-    if (!complete || request->len == 0 || request->str[request->len - 1]) {
+    if (!complete || !ends_with_nul) {
         return kmr_ctl_error_usage(kmr_ctl_fail(-EINVAL, "malformed request"));
     }
     for (size_t at = 0; at < request->len;
          at += strlen(request->str + at) + 1) {
         g_ptr_array_add(words, request->str + at);
     }
-    /* The width takes the place of the program's name. */
+    /* The first word is the width. The parser skips it, as a program's name. */
     setenv("COLUMNS", request->str, 1);
     return kmr_ctl_command_dispatch((int)words->len, (char **)words->pdata,
                                     run_reading);

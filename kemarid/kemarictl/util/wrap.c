@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Breaks text into lines, and keeps commands copyable. See wrap.h. */
+/*
+ * Breaks text into lines, and keeps commands copyable. See wrap.h. A line that
+ * is too long is cut into units: commands, quotations and words. A unit that
+ * does not fit begins a continuation line, whose indent is called the hang.
+ */
 #include "kemarictl/util/wrap.h"
 
 #include <string.h>
 
 #include <glib.h>
 
-#define HANG 2 /* the further indent of a continuation */
-#define CONTINUED " \\"
+#define HANG 2          /* the further indent of a continuation */
+#define CONTINUED " \\" /* the mark at a break within a command */
 
 /* A command begins with one of these programs, where a message offers one. */
 #define COMMAND                                                               \
@@ -155,11 +159,11 @@ static size_t find_hang(const char *line, size_t columns)
     size_t room = columns - widest_word(line, columns);
     size_t plain = MIN((size_t)(at - line) + HANG, columns / 2), hang = plain;
 
+    /* In a table, it is the column of the last cell in the left half. */
     while ((at = strstr(at, "  "))) {
-        size_t column;
-
         at += strspn(at, " ");
-        column = width_of(line, at);
+        size_t column = width_of(line, at);
+
         if (column > columns / 2) {
             break;
         }
@@ -178,9 +182,7 @@ static void append_line(struct page *page, const char *line)
         const char *word = gap + strspn(gap, " ");
 
         end = skip_unit(line, word);
-        /*
-         * A word that begins before the indent would gain nothing by a break.
-         */
+        /* A word that begins before the hang would gain nothing by a break. */
         if (page->column + width_of(gap, end) <= page->columns ||
             page->column + width_of(gap, word) <= page->hang) {
             append(page, gap, word);
