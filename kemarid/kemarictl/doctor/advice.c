@@ -42,16 +42,18 @@ static bool is_mixed_up(const struct kmr_info_replica *replica)
     return false;
 }
 
-/* Returns a node whose replica got the last write and is unchanged, or NULL. */
-static const char *find_intact(const struct kmr_info_replicated_disks *disks)
+/* Lists the nodes whose replica got the last write, and is unchanged since. */
+static const char **list_intact(const struct kmr_info_replicated_disks *disks)
 {
+    const char **nodes = NULL;
+
     KMR_INFO_EACH(replica, disks->replicas) {
         if (replica->intact &&
             kmr_info_contains(disks->current, replica->node)) {
-            return replica->node;
+            KMR_CTL_APPEND(nodes, replica->node);
         }
     }
-    return NULL;
+    return nodes;
 }
 
 /* Objects if the definition no longer names the image with a disk's data. */
@@ -105,21 +107,21 @@ const char *kmr_ctl_advice_choose_node(const struct kmr_ctl_proposal *proposal)
         return proposal->at;
     }
     const struct kmr_info_pair *pair = proposal->vm->pair;
-    const char *intact = find_intact(&pair->replicated_disks);
+    const char **intact = list_intact(&pair->replicated_disks);
 
-    return intact && g_str_equal(pair->waits_for, "choice") ? intact : "";
+    return intact && g_str_equal(pair->waits_for, "choice") ? intact[0] : "";
 }
 
 /*
  * A forced boot makes the replica at `proposal->at` the guest's data. So it is
- * not advised while a current replica elsewhere is intact, or may be. If the
- * guest is not `down`, as when it runs, the boot is only an option for later.
+ * not advised for other data while a current replica is intact, or may be. If
+ * the guest is not `down`, as when it runs, it is only an option for later.
  */
 static const char *doubt_force_boot(const struct kmr_ctl_proposal *proposal)
 {
     const struct kmr_info_pair *pair = proposal->vm->pair;
     const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
-    const char *intact = find_intact(disks);
+    const char **intact = list_intact(disks);
 
     KMR_INFO_EACH(replica, disks->replicas) {
         bool is_target = g_str_equal(replica->node, proposal->at);
@@ -134,8 +136,9 @@ static const char *doubt_force_boot(const struct kmr_ctl_proposal *proposal)
             return "a half restored replica cannot boot";
         }
     }
-    if (intact && !g_str_equal(intact, proposal->at) && proposal->vm->down) {
-        return kmr_ctl_text("%s has an intact replica", intact);
+    if (intact && !kmr_info_contains(intact, proposal->at) &&
+        proposal->vm->down) {
+        return kmr_ctl_text("%s has an intact replica", intact[0]);
     }
     return doubt_definition(pair);
 }
@@ -235,7 +238,7 @@ static const char *doubt_provision(const struct kmr_ctl_proposal *proposal)
     const struct kmr_info_pair *pair = proposal->vm->pair;
 
     if (pair->replicated_disks.current && !*pair->primary.node &&
-        !find_intact(&pair->replicated_disks)) {
+        !list_intact(&pair->replicated_disks)) {
         return "first bring back a node with an intact, current replica";
     }
     return NULL;

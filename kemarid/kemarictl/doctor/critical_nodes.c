@@ -38,15 +38,15 @@ static long votes_of(const char *votes, const struct kmr_info_member *member)
 }
 
 /*
- * Returns true if a loss of Corosync's quorum would end the guests, because
- * Pacemaker would stop them or SBD would reset their nodes.
+ * Returns true if a loss of Corosync's quorum is known to end the guests,
+ * because Pacemaker would stop them or SBD would reset their nodes.
  */
 static bool loss_is_fatal(const struct kmr_ctl_facts *facts)
 {
-    return !kmr_xml_find(
-               facts->mon,
-               "summary/cluster_options[@no-quorum-policy='freeze' or "
-               "@no-quorum-policy='ignore']") ||
+    const char *harmless = "summary/cluster_options[@no-quorum-policy='freeze' "
+                           "or @no-quorum-policy='ignore']";
+
+    return (facts->mon && !kmr_xml_find(facts->mon, harmless)) ||
            kmr_ctl_rows_sbd_watchdog_s(facts) != 0;
 }
 
