@@ -2,7 +2,9 @@
 /*
  * Follows each VM's owner, the node that runs its guest, and its standby
  * through the history. An isolated node adds its own view later, so most events
- * count only if they come from one of those two.
+ * count only if they come from one of those two. An event of a VM goes to
+ * on_vm_event(), and one of a host to on_node_event() of each VM. Both enter()
+ * the guest's next period. A guest is "silent" while it is held or down.
  *
  * An event's `from` and `to` are either phases in capitals, which
  * incident_phases.c explains, or a subject and its news (history_line.h).
@@ -50,6 +52,11 @@ static bool runs(const struct guest *guest)
 {
     return is_in(guest, KMR_PERIOD_PROTECTED) ||
            is_in(guest, KMR_PERIOD_UNPROTECTED);
+}
+
+static bool should_run(const struct guest *guest)
+{
+    return runs(guest) || is_silent(guest);
 }
 
 static void set_start(struct guest *guest, uint64_t time_us)
@@ -169,15 +176,15 @@ static bool ends_qemu(const struct kmr_history_event *event)
            IS(event->to, "STOPPED");
 }
 
-/* Returns true if the event makes its node the owner. */
-static bool follow_new_owner(struct guest *guest,
-                             const struct kmr_history_event *event)
+/* The first four cases make the event's node the owner. */
+static void on_phase(struct guest *guest, const struct kmr_history_event *event)
 {
     const char *to = event->to;
+    bool by_owner = !guest->owner || IS(guest->owner, event->node);
 
     if (IS(to, "BOOTING")) {
         set_owner(guest, event->node);
-        if (runs(guest) || is_silent(guest)) {
+        if (should_run(guest)) {
             enter(guest, KMR_PERIOD_DOWN, event);
         }
     } else if (IS(to, "CLAIMED") || IS(to, "TAKING_OVER")) {
@@ -191,33 +198,18 @@ static bool follow_new_owner(struct guest *guest,
                IS(to, "unprotected")) {
         set_owner(guest, event->node);
         enter(guest, KMR_PERIOD_UNPROTECTED, event);
-    } else {
-        return false;
-    }
-    return true;
-}
-
-static void on_phase(struct guest *guest, const struct kmr_history_event *event)
-{
-    bool by_owner = !guest->owner || IS(guest->owner, event->node);
-
-    if (follow_new_owner(guest, event)) {
-        return;
-    }
-    if (IS(event->to, "SYNCHRONIZED")) {
+    } else if (IS(to, "SYNCHRONIZED")) {
         guest->candidate = event->node;
     } else if (IS(guest->standby, event->node)) {
         if (ends_qemu(event)) {
             lose_standby(guest, event);
-        } else if (IS(event->to, "PRIMARY_LOST") && !guest->planned &&
-                   runs(guest)) {
+        } else if (IS(to, "PRIMARY_LOST") && !guest->planned && runs(guest)) {
             enter(guest, KMR_PERIOD_HELD, event);
         }
-    } else if (by_owner &&
-               (IS(event->to, "HOLDING") || IS(event->to, "HANDING_OVER"))) {
+    } else if (by_owner && (IS(to, "HOLDING") || IS(to, "HANDING_OVER"))) {
         guest->owner = event->node;
         enter(guest, KMR_PERIOD_HELD, event);
-    } else if (by_owner && IS(event->to, "SHUTTING_DOWN")) {
+    } else if (by_owner && IS(to, "SHUTTING_DOWN")) {
         guest->owner = event->node;
         guest->planned = is_planned(event);
     } else if (IS(guest->owner, event->node) && ends_qemu(event)) {
@@ -334,9 +326,9 @@ static void on_node_event(struct guest *guest,
 {
     const char *host = event->object[0] ? event->object : event->node;
     bool is_owner = IS(guest->owner, host);
+    bool is_involved = is_owner || IS(guest->standby, host);
 
-    if (!(runs(guest) || is_silent(guest)) ||
-        !(is_owner || IS(guest->standby, host))) {
+    if (!should_run(guest) || !is_involved) {
         return;
     }
     refine_start(guest, event);
@@ -346,12 +338,9 @@ static void on_node_event(struct guest *guest,
         }
     } else if (IS(event->to, "fenced")) {
         on_fenced(guest, event, is_owner);
-    } else if (IS(event->to, "lost")) {
-        /* If a pair's stream has broken, too, its other side reports that. */
-        if (!is_in(guest, KMR_PERIOD_PROTECTED)) {
-            on_host_gone(guest, event, is_owner);
-        }
-    } else if (IS(event->to, "failed") || IS(event->to, "booted")) {
+    } else if (IS(event->to, "failed") || IS(event->to, "booted") ||
+               (IS(event->to, "lost") && !is_in(guest, KMR_PERIOD_PROTECTED))) {
+        /* A protected pair itself reports if a loss has broken its stream. */
         on_host_gone(guest, event, is_owner);
     }
 }
@@ -408,10 +397,7 @@ GPtrArray *kmr_ctl_availability_periods(const GArray *events)
 {
     g_autoptr(GPtrArray) guests = g_ptr_array_new_with_free_func(g_free);
     g_autoptr(GHashTable) names = g_hash_table_new(g_str_hash, g_str_equal);
-    /*
-     * A "host failed" is put off until that host's last sign, which is its key
-     * here. One with the key NULL is never applied, because its host runs on.
-     */
+    /* A "host failed" is put off until its key, that host's last sign. */
     g_autoptr(GHashTable) failures = g_hash_table_new(NULL, NULL);
     struct walk walk = { .periods = g_ptr_array_new_with_free_func(g_free),
                          .guests = guests };
@@ -423,10 +409,11 @@ GPtrArray *kmr_ctl_availability_periods(const GArray *events)
 
         walk.onset_us = kmr_history_line_onset_us(event);
         if (IS(event->from, "host") && IS(event->to, "failed")) {
-            g_hash_table_insert(failures,
-                                (void *)(uintptr_t)find_last_sign(
-                                    event, event + events->len - i),
-                                event);
+            auto last = find_last_sign(event, event + events->len - i);
+
+            if (last) {
+                g_hash_table_insert(failures, (void *)(uintptr_t)last, event);
+            }
         } else if (!event->vm[0]) {
             tell_guests(&walk, event);
         } else if (!kmr_history_line_is_detail(event->from, event->to)) {

@@ -70,6 +70,13 @@ static double seconds(const struct sums *sums, enum kmr_period_state state)
     return (double)sums->us[state] / 1e6;
 }
 
+static const char *duration(const struct sums *sums,
+                            enum kmr_period_state state)
+{
+    return sums->us[state] ? kmr_ctl_incident_duration(seconds(sums, state))
+                           : "-";
+}
+
 /* Returns a negative number for a VM that was stopped all the time. */
 static double availability(const struct sums *sums)
 {
@@ -110,14 +117,10 @@ static gboolean print_row(void *name, void *data, void *width)
         /* Rounding must not make 100% of a VM that was down. */
         printf("%8.4f%%", (double)(int)(availability(sums) * 1e6) / 1e4);
     }
-    /* These are the columns DOWN, HELD and UNPROTECTED. */
-    for (int state = KMR_PERIOD_DOWN; state > KMR_PERIOD_PROTECTED; state--) {
-        const char *text = kmr_ctl_incident_duration(seconds(sums, state));
-
-        printf("  %*s", state == KMR_PERIOD_UNPROTECTED ? 11 : 9,
-               sums->us[state] ? text : "-");
-    }
-    printf("  %9u  %7u\n", sums->takeovers, sums->outages);
+    printf("  %9s  %9s  %11s  %9u  %7u\n", duration(sums, KMR_PERIOD_DOWN),
+           duration(sums, KMR_PERIOD_HELD),
+           duration(sums, KMR_PERIOD_UNPROTECTED), sums->takeovers,
+           sums->outages);
     return false;
 }
 

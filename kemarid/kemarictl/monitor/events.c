@@ -23,32 +23,40 @@
 #define SINCE_MAX 100000
 #define DAY_S 86400u
 
-/* Parses an age such as "30d", or a local date and time. Returns 0 if bad. */
-static uint64_t parse_since(const char *text)
+/* Parses an age such as "30d". Returns the time that long ago, or 0 if bad. */
+static uint64_t parse_age(const char *text)
 {
     static const char units[] = "smhd";
     static const uint64_t seconds[] = { 1, 60, 3600, DAY_S };
-    g_autoptr(GTimeZone) zone = g_time_zone_new_local();
-    g_autofree char *full =
-        g_strconcat(text, strpbrk(text, "T ") ? "" : "T00:00:00",
-                    strlen(text) == strlen("2027-01-31 12:00") ? ":00" : "",
-                    NULL);
-    g_autoptr(GDateTime) when = g_date_time_new_from_iso8601(full, zone);
-    uint64_t now_us = kmr_wall_us(), age_us;
     char *end;
     guint64 count = g_ascii_strtoull(text, &end, 10);
-
-    if (when) {
-        return (uint64_t)CLAMP(g_date_time_to_unix(when) * G_USEC_PER_SEC, 1,
-                               (gint64)now_us);
-    }
     const char *unit = strlen(end) == 1 ? strchr(units, *end) : NULL;
 
     if (!g_ascii_isdigit(*text) || count > SINCE_MAX || !unit) {
         return 0;
     }
-    age_us = count * seconds[unit - units] * G_USEC_PER_SEC;
+    uint64_t age_us = count * seconds[unit - units] * G_USEC_PER_SEC;
+    uint64_t now_us = kmr_wall_us();
+
     return age_us < now_us ? now_us - age_us : 1;
+}
+
+/* Parses a local date with an optional time, or an age. Returns 0 if bad. */
+static uint64_t parse_since(const char *text)
+{
+    g_autoptr(GTimeZone) zone = g_time_zone_new_local();
+    bool has_time = strpbrk(text, "T ");
+    bool lacks_seconds = strlen(text) == strlen("2027-01-31 12:00");
+    g_autofree char *full = g_strconcat(text, has_time ? "" : "T00:00:00",
+                                        lacks_seconds ? ":00" : "", NULL);
+    g_autoptr(GDateTime) when = g_date_time_new_from_iso8601(full, zone);
+    gint64 now_us = (gint64)kmr_wall_us();
+
+    if (!when) {
+        return parse_age(text);
+    }
+    return (uint64_t)CLAMP(g_date_time_to_unix(when) * G_USEC_PER_SEC, 1,
+                           now_us);
 }
 
 /* An event without a VM is about a host, or else about its node's health. */

@@ -123,18 +123,19 @@ kmr_err kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
     return 0;
 }
 
+static const struct kmr_history_event *oldest(
+    const struct kmr_ctl_history *history)
+{
+    return &g_array_index(history->events, struct kmr_history_event, 0);
+}
+
 /* Details are fetched apart, so that a flood of them hides no failover. */
 static kmr_err load_recent(struct kmr_ctl_history *history, const char *vm)
 {
-    uint64_t since_us = 0;
-
     TRY(kmr_ctl_history_load(history, vm, "ln", 0, RECENT_EVENTS));
     bool has_more = history->has_more && history->events->len > 0;
+    uint64_t since_us = has_more ? oldest(history)->time_us : 0;
 
-    if (has_more) {
-        since_us =
-            g_array_index(history->events, struct kmr_history_event, 0).time_us;
-    }
     TRY(kmr_ctl_history_load(history, vm, "d", since_us, RECENT_DETAILS));
     history->has_more = has_more;
     return 0;
@@ -145,7 +146,6 @@ kmr_err kmr_ctl_history_incidents(struct kmr_ctl_history *history,
                                   GPtrArray **ret_incidents)
 {
     g_autoptr(GHashTable) seen = g_hash_table_new(g_str_hash, g_str_equal);
-    double cut_s = 0;
 
     if (since_us == 0) {
         TRY(load_recent(history, vm));
@@ -153,12 +153,9 @@ kmr_err kmr_ctl_history_incidents(struct kmr_ctl_history *history,
         TRY(kmr_ctl_history_load(history, vm, "ldn",
                                  since_us - MIN(since_us, LEAD_US), 0));
     }
-    if (history->has_more) {
-        auto first =
-            &g_array_index(history->events, struct kmr_history_event, 0);
-
-        cut_s = kmr_ctl_incident_seconds(first) + CUT_S;
-    }
+    double cut_s = history->has_more
+                       ? kmr_ctl_incident_seconds(oldest(history)) + CUT_S
+                       : 0;
     g_autoptr(GPtrArray) all =
         kmr_ctl_incident_group(history->events, kmr_wall_us());
     GPtrArray *wanted = g_ptr_array_new_with_free_func(g_free);

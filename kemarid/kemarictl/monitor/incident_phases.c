@@ -11,6 +11,9 @@
  * IN_SYNC to PROTECTED, and to HOLDING if it loses the standby. A standby is
  * SYNCHRONIZED, and takes over through PRIMARY_LOST, CLAIMED (it is the new
  * owner) and TAKING_OVER. ADOPTING means that kemarid has restarted.
+ *
+ * A VM has at most one open incident. The last function of this file passes
+ * each transition to the handler that begins, advances or closes that one.
  */
 #include "kemarictl/monitor/incident_phases.h"
 
@@ -78,15 +81,17 @@ static struct kmr_incident *begin_incident(struct kmr_incident_log *log,
     return guest->incident;
 }
 
+static bool has_open(const struct guest *guest)
+{
+    return guest->incident && !guest->incident->closed;
+}
+
 /* Returns the VM's open incident if it is of this kind, or else NULL. */
 static struct kmr_incident *find_open(const struct guest *guest,
                                       enum kmr_incident_kind kind)
 {
-    if (guest->incident && !guest->incident->closed &&
-        guest->incident->kind == kind) {
-        return guest->incident;
-    }
-    return NULL;
+    return has_open(guest) && guest->incident->kind == kind ? guest->incident
+                                                            : NULL;
 }
 
 /*
@@ -203,18 +208,13 @@ static void on_qemu_gone(struct kmr_incident_log *log, struct guest *guest,
         /* The owner's kemarid may be down, and so never report this. */
         begin_incident(log, guest, KMR_INCIDENT_STANDBY_LOSS, e);
         guest->loss_is_known = true;
-    } else if (!equals(guest->owner, e->node)) {
-        /*
-         * If this is the lost primary or standby of the last incident, and its
-         * QEMU has died by itself, the node now reports the actual cause.
-         */
-        if (incident && equals(incident->node, e->node) && has_cause &&
-            (incident->kind == KMR_INCIDENT_FAILOVER ||
-             incident->kind == KMR_INCIDENT_STANDBY_LOSS)) {
-            incident->reason = e->reason;
-        }
-    } else {
+    } else if (equals(guest->owner, e->node)) {
         on_primary_gone(log, guest, e);
+    } else if (has_cause && incident && equals(incident->node, e->node) &&
+               (incident->kind == KMR_INCIDENT_FAILOVER ||
+                incident->kind == KMR_INCIDENT_STANDBY_LOSS)) {
+        /* The node that the last incident has lost reports the actual cause. */
+        incident->reason = e->reason;
     }
 }
 
@@ -222,8 +222,6 @@ static void on_qemu_gone(struct kmr_incident_log *log, struct guest *guest,
 static void on_protected(struct kmr_incident_log *log, struct guest *guest,
                          const struct kmr_history_event *e)
 {
-    struct kmr_incident *incident = guest->incident;
-
     if (e->object[0]) {
         guest->standby = e->object;
     }
@@ -239,32 +237,13 @@ static void on_protected(struct kmr_incident_log *log, struct guest *guest,
     if (guest->migrates) {
         return;
     }
-    if (!incident || incident->closed) {
-        incident = begin_incident(log, guest, KMR_INCIDENT_NEW_STANDBY, e);
+    if (!has_open(guest)) {
+        begin_incident(log, guest, KMR_INCIDENT_NEW_STANDBY, e);
     }
-    incident->protected = e;
-    incident->protected_s = kmr_ctl_incident_seconds(e);
-    incident->standby = guest->standby;
-    incident->closed = true;
-}
-
-/* Follows a standby until it becomes the owner. Returns true if `e` matched. */
-static bool follow_standby(struct kmr_incident_log *log, struct guest *guest,
-                           const struct kmr_history_event *e)
-{
-    if (equals(e->to, "SYNCHRONIZED")) {
-        guest->standby = e->node;
-    } else if (equals(e->to, "PRIMARY_LOST")) {
-        /* This is not a failover yet: the primary may still be running. */
-        guest->lost_s = onset_s(e);
-        guest->lost_by = e->node;
-        guest->symptom = e->reason;
-    } else if (equals(e->to, "CLAIMED")) {
-        on_claimed(log, guest, e);
-    } else {
-        return false;
-    }
-    return true;
+    guest->incident->protected = e;
+    guest->incident->protected_s = kmr_ctl_incident_seconds(e);
+    guest->incident->standby = guest->standby;
+    guest->incident->closed = true;
 }
 
 /* Follows a boot, or the end of a takeover. Returns true if `e` matched. */
@@ -362,8 +341,7 @@ static bool follow_owner(struct kmr_incident_log *log, struct guest *guest,
     } else if (equals(e->to, "SHUTTING_DOWN")) {
         begin_incident(log, guest, KMR_INCIDENT_SHUTDOWN, e);
     } else if (equals(e->from, "HOLDING") && equals(e->to, "DEGRADED")) {
-        if (guest->incident && !guest->incident->closed &&
-            !guest->incident->running) {
+        if (has_open(guest) && !guest->incident->running) {
             guest->incident->running = e;
             guest->incident->running_s = kmr_ctl_incident_seconds(e);
         }
@@ -404,27 +382,6 @@ static void on_restart(struct kmr_incident_log *log, struct guest *guest,
     }
 }
 
-/* Starts, advances or closes the VM's incident for one change of phase. */
-static void on_transition(struct kmr_incident_log *log, struct guest *guest,
-                          const struct kmr_history_event *e)
-{
-    if (equals(e->from, "ADOPTING") || equals(e->to, "ADOPTING")) {
-        on_restart(log, guest, e);
-        return;
-    }
-    if (follow_standby(log, guest, e) || follow_start(log, guest, e) ||
-        follow_owner(log, guest, e)) {
-        return;
-    }
-    if (is_failed_sync(e)) {
-        if (guest->incident && !guest->incident->closed) {
-            guest->incident->failure = e->reason;
-        }
-    } else if (ends_qemu(e)) {
-        on_qemu_gone(log, guest, e);
-    }
-}
-
 void kmr_ctl_incident_follow_phase(struct kmr_incident_log *log,
                                    const struct kmr_history_event *e)
 {
@@ -434,5 +391,22 @@ void kmr_ctl_incident_follow_phase(struct kmr_incident_log *log,
         guest = g_new0(struct guest, 1);
         g_hash_table_insert(log->guests, g_strdup(e->vm), guest);
     }
-    on_transition(log, guest, e);
+    if (equals(e->from, "ADOPTING") || equals(e->to, "ADOPTING")) {
+        on_restart(log, guest, e);
+    } else if (equals(e->to, "SYNCHRONIZED")) {
+        guest->standby = e->node;
+    } else if (equals(e->to, "PRIMARY_LOST")) {
+        /* This is not a failover yet: the primary may still be running. */
+        guest->lost_s = onset_s(e);
+        guest->lost_by = e->node;
+        guest->symptom = e->reason;
+    } else if (equals(e->to, "CLAIMED")) {
+        on_claimed(log, guest, e);
+    } else if (follow_start(log, guest, e) || follow_owner(log, guest, e)) {
+        return;
+    } else if (is_failed_sync(e) && has_open(guest)) {
+        guest->incident->failure = e->reason;
+    } else if (ends_qemu(e)) {
+        on_qemu_gone(log, guest, e);
+    }
 }

@@ -50,9 +50,7 @@ json_t *kmr_ctl_notification_test(const char *node, uint64_t now_us)
                        "this is a test of notify_command");
 }
 
-/*
- * Returns true if such a message was sent for an event between the two times.
- */
+/* Returns true if such a message was sent for an event in that interval. */
 static bool was_delivered(const struct outbox *box, const char *type,
                           const char *vm, uint64_t first_us, uint64_t last_us)
 {

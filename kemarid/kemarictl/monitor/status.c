@@ -140,11 +140,18 @@ static void print_full(const struct kmr_ctl_facts *facts,
 
 /* ---- The commands ---- */
 
-/* Asks for a VM that the status lacks, so that kemarid can say why. */
-static kmr_err ask_for(struct kmr_ctl_cluster *cluster, const char *vm)
+/* Requires only kemarid's status, which must have the optional `vm`. */
+static kmr_err load(struct kmr_ctl_cluster *cluster, unsigned parts,
+                    const char *vm)
 {
     json_auto_t *reply = NULL;
 
+    QUIETLY(kmr_ctl_cluster_load(cluster, parts));
+    TRY(kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_STATUS));
+    if (!vm || KMR_INFO_FIND(cluster->status->pairs, name, vm)) {
+        return 0;
+    }
+    /* Ask for the VM that the status lacks, so that kemarid can say why. */
     TRY(kmr_ctl_client_call(KMR_ARGV("status", vm), TIMEOUT_MS, &reply));
 
     g_autofree char *text = json_dumps(reply, JSON_COMPACT);
@@ -171,17 +178,11 @@ static int show(const struct kmr_ctl_args *args,
                                            kmr_ctl_domain_add_names, NULL);
         return *ret_verdict;
     }
-    QUIETLY(kmr_ctl_cluster_load(cluster, parts));
+    int err = load(cluster, parts, vm);
 
-    int err = kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_STATUS);
-
-    if (!err && vm && !KMR_INFO_FIND(cluster->status->pairs, name, vm)) {
-        err = ask_for(cluster, vm);
-    }
     if (err < 0) {
         return err;
     }
-    *ret_verdict = err;
     if (err) {
         fprintf(stderr, "%s\n", kmr_ctl_last_error());
     }
@@ -195,8 +196,11 @@ static int show(const struct kmr_ctl_args *args,
     } else if (args->format == KMR_CTL_TEXT) {
         *ret_verdict =
             print_all_vms(facts, kmr_ctl_command_flag(args, "--all"));
-    } else if (!err) {
+    } else if (err) {
+        *ret_verdict = err;
+    } else {
         print_full(facts, args->format);
+        *ret_verdict = KMR_CTL_OK;
     }
     return err;
 }

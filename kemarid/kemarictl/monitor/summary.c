@@ -107,51 +107,64 @@ static bool has_case(const struct kmr_info_pair *pair, const char *id)
     return KMR_INFO_FIND(pair->diagnosis, id, id) != NULL;
 }
 
-/* The summary has to explain each difference from the states in the table. */
-static void count_standby(struct kmr_ctl_summary *totals,
-                          const struct kmr_info_pair *pair,
-                          enum kmr_ctl_verdict verdict)
-{
-    if (!kmr_ctl_pair_status_is_fresh(pair, "protected") ||
-        verdict == KMR_CTL_CRITICAL) {
-        return;
-    }
-    if (*pair->unsafe_fencing || has_case(pair, "standby-storage") ||
-        has_case(pair, "standby-network")) {
-        totals->unfit++;
-    } else {
-        totals->protected ++;
-        totals->host_only += has_case(pair, "network-host-only");
-    }
-}
+/* Where a VM stands in "N of M VMs protected". */
+enum standing {
+    STOPPED,       /* not counted */
+    NONPROMOTABLE, /* not counted */
+    EXCUSED,       /* not counted: OK without protection, as a disabled VM is */
+    UNPROTECTED,   /* in M */
+    UNFIT,         /* in M: in sync, but its standby could not take over */
+    PROTECTED,     /* in M and N */
+};
 
-/*
- * Adds a VM to the totals. A VM that is OK without being protected, such as a
- * disabled one, is not expected to be protected.
- */
-static void count_vm(struct kmr_ctl_summary *totals,
-                     const struct kmr_ctl_vm_facts *vm)
+static enum standing classify(const struct kmr_ctl_vm_facts *vm)
 {
     const struct kmr_info_pair *pair = vm->pair;
     enum kmr_ctl_verdict verdict = kmr_ctl_root_cause_guest_verdict(pair);
 
+    if (has_case(pair, "guest-stopped")) {
+        return STOPPED;
+    }
+    if (vm->target == KMR_CTL_TARGET_NONPROMOTABLE) {
+        return NONPROMOTABLE;
+    }
+    if (!kmr_ctl_pair_status_is(pair, "protected")) {
+        return verdict == KMR_CTL_OK ? EXCUSED : UNPROTECTED;
+    }
+    if (pair->stale || verdict == KMR_CTL_CRITICAL) {
+        return UNPROTECTED;
+    }
+    bool is_unfit = *pair->unsafe_fencing ||
+                    has_case(pair, "standby-storage") ||
+                    has_case(pair, "standby-network");
+
+    return is_unfit ? UNFIT : PROTECTED;
+}
+
+static void count_vm(struct kmr_ctl_summary *totals,
+                     const struct kmr_ctl_vm_facts *vm, bool quorate)
+{
+    const struct kmr_info_pair *pair = vm->pair;
+    enum standing standing = classify(vm);
+
+    totals->expected += standing >= UNPROTECTED;
+    /* Without quorum, no standby can take over. */
+    totals->protected += standing == PROTECTED && quorate;
+    /* The summary has to explain each difference from the table's states. */
+    totals->stopped += standing == STOPPED;
+    totals->nonpromotable += standing == NONPROMOTABLE;
+    totals->unfit += standing == UNFIT;
+    /* These are remarks, of which a VM may get several. */
+    totals->host_only +=
+        standing == PROTECTED && has_case(pair, "network-host-only");
     totals->mismatched +=
         has_case(pair, "replica-kept") || has_case(pair, "replicas-differ");
     totals->at_risk += kmr_info_count(pair->critical_nodes) > 0;
     totals->unmet += kmr_info_count(pair->unmet) > 0;
     totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
-    totals->down += verdict == KMR_CTL_CRITICAL;
+    totals->down += kmr_ctl_root_cause_guest_verdict(pair) == KMR_CTL_CRITICAL;
     totals->unknown += has_case(pair, "guest-unreachable") ||
                        has_case(pair, "guest-unreported");
-    if (has_case(pair, "guest-stopped")) {
-        totals->stopped++;
-    } else if (vm->target == KMR_CTL_TARGET_NONPROMOTABLE) {
-        totals->nonpromotable++;
-    } else if (verdict != KMR_CTL_OK ||
-               kmr_ctl_pair_status_is(pair, "protected")) {
-        totals->expected++;
-        count_standby(totals, pair, verdict);
-    }
 }
 
 /* Counts the cases of a condition. kemarid need not know their VMs. */
@@ -186,10 +199,7 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_ctl_facts *facts,
     };
 
     KMR_INFO_EACH(pair, pairs) {
-        count_vm(&totals, KMR_INFO_FIND(facts->vms, name, pair->name));
-    }
-    if (!quorate) {
-        totals.protected = 0; /* No standby can take over. */
+        count_vm(&totals, KMR_INFO_FIND(facts->vms, name, pair->name), quorate);
     }
     g_string_printf(text, "%u of %u VMs protected", totals.protected,
                     totals.expected);
