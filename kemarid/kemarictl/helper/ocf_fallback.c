@@ -135,9 +135,7 @@ int kmr_ctl_ocf_fallback_stop(const char *vm, const char *verdict,
         [KMR_CTL_QEMU_FORCED_OFF] = "did not power off and was killed",
         [KMR_CTL_QEMU_KILLED] = "was killed",
     };
-    /*
-     * There is no verdict if a person runs the agent, and so asks for the stop.
-     */
+    /* Without a verdict, a person runs the agent, and so asks for the stop. */
     bool may_end = verdict[0] == '\0' || kmr_end_parse(verdict) != KMR_END_NONE;
     enum kmr_ctl_qemu_fate fate = KMR_CTL_QEMU_SPARED;
     struct qemu_info info;
@@ -182,8 +180,9 @@ int kmr_ctl_ocf_fallback_monitor(const char *vm, const char *ipc_error)
         fprintf(stderr, "%s\n", ipc_error);
         return KMR_OCF_ERR_GENERIC;
     }
-    if (!running && !info.nonpromotable &&
-        strcmp(info.role, "unpromoted") == 0) {
+    bool is_unpromoted = strcmp(info.role, "unpromoted") == 0;
+
+    if (!running && is_unpromoted && !info.nonpromotable) {
         /*
          * kemarid will start another standby. A failure would stay in
          * Pacemaker's history, and could cause the guest to be stopped later.
@@ -201,6 +200,5 @@ int kmr_ctl_ocf_fallback_monitor(const char *vm, const char *ipc_error)
     if (strcmp(info.role, "promoted") == 0) {
         return info.nonpromotable ? KMR_OCF_SUCCESS : KMR_OCF_RUNNING_PROMOTED;
     }
-    return strcmp(info.role, "unpromoted") == 0 ? KMR_OCF_SUCCESS
-                                                : KMR_OCF_ERR_GENERIC;
+    return is_unpromoted ? KMR_OCF_SUCCESS : KMR_OCF_ERR_GENERIC;
 }

@@ -44,6 +44,16 @@ static bool stays_off(struct kmr_ctl_cluster *cluster, const char *vm,
     return true;
 }
 
+static kmr_err disable(struct kmr_ctl_cluster *cluster, const char *vm)
+{
+    TRY(KMR_CTL_CLUSTER_CHANGE(cluster, kmr_ctl_vm_resource_enable, vm, false));
+    fprintf(stderr,
+            "the guest stays off after its shutdown; to boot it, run: "
+            "kemarictl start %s\n",
+            vm);
+    return 0;
+}
+
 /*
  * Returns the verdict. On the way, it deletes a stored request for a reboot,
  * and disables the resource of a guest that stays off.
@@ -76,18 +86,10 @@ static const char *decide(const struct kmr_ctl_cluster *cluster, const char *vm,
     if (end != KMR_END_NONE || kmr_ctl_intent_shutdown_time(node) > 0) {
         return "none";
     }
-    if (!shut_down || reboots || !stays_off(&live, vm, primitive)) {
-        return "boot";
+    if (shut_down && !reboots && stays_off(&live, vm, primitive)) {
+        return disable(&live, vm) == 0 ? "wait" : NULL;
     }
-    if (KMR_CTL_CLUSTER_CHANGE(&live, kmr_ctl_vm_resource_enable, vm, false) !=
-        0) {
-        return NULL;
-    }
-    fprintf(stderr,
-            "the guest stays off after its shutdown; to boot it, run: "
-            "kemarictl start %s\n",
-            vm);
-    return "wait";
+    return "boot";
 }
 
 const char *kmr_ctl_off_verdict(const char *vm, const char *node,
@@ -102,11 +104,11 @@ const char *kmr_ctl_off_verdict(const char *vm, const char *node,
         return NULL;
     }
     if (strcmp(cause, "request") == 0) {
-        if (KMR_CTL_CLUSTER_CHANGE(&cluster, kmr_ctl_on_poweroff_request_reboot,
-                                   vm) != 0) {
-            return NULL;
-        }
-        return "none";
+        int err =
+            KMR_CTL_CLUSTER_CHANGE(&cluster, kmr_ctl_on_poweroff_request_reboot,
+                                   vm);
+
+        return err ? NULL : "none";
     }
     if (kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CIB) != 0) {
         return NULL;

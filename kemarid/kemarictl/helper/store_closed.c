@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Inspects and accepts the images of a replica that no QEMU uses. */
+/*
+ * Inspects and accepts the images of a replica that no QEMU uses. A stamp is a
+ * hash of an image's file attributes, and the history has the last recorded
+ * ones. To inspect is to compare them, and to accept is to record them anew.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -135,16 +139,17 @@ static kmr_err report_restore(struct kmr_ctl_store *store)
     struct kmr_ctl_restore_mark *mark = &store->history.restore;
     uint64_t stamps =
         kmr_ctl_replica_images_hash(store->inspection.found, KMR_FNV1A_INIT);
+    bool has_ended = mark->stamps != 0; /* An earlier inspection saw that. */
 
-    if (mark->process.pid == 0 ||
-        (mark->stamps != 0 && mark->stamps != stamps)) {
+    if (mark->process.pid == 0 || (has_ended && mark->stamps != stamps)) {
         return 0;
     }
     /* The samples of a block device may have missed the restore's writes. */
     store->replica.images = KMR_IMAGES_CHANGED;
     store->replica.change = KMR_REPLICA_HALF_RESTORED;
-    if (mark->stamps == 0 && (kmr_proc_alive(&mark->process) != 0 ||
-                              store->inspection.locked_path)) {
+    /* The stamps are final only when nothing may write any longer. */
+    if (!has_ended && (kmr_proc_alive(&mark->process) != 0 ||
+                       store->inspection.locked_path)) {
         return 0;
     }
     mark->stamps = stamps;
@@ -216,14 +221,15 @@ static void pass_rollback_note(struct kmr_ctl_store *store)
 kmr_err kmr_ctl_store_accept_images(struct kmr_ctl_store *store)
 {
     struct kmr_ctl_replica_history *history = &store->history;
-    struct kmr_ctl_image *found;
 
     store->inspection.exclusive = true;
     TRY(inspect(store));
     TRY(report_restore(store));
-    found = store->inspection.found;
     TRY(check_acceptable(store));
     pass_rollback_note(store);
+
+    struct kmr_ctl_image *found = store->inspection.found;
+
     kmr_ctl_replica_images_keep_dropped(&found, history->images);
     history->images = found;
     history->meta = store->request.meta;

@@ -7,6 +7,10 @@
  * Pacemaker wants it elsewhere, and otherwise it stays. Pacemaker takes a guest
  * that has stayed for stopped, and sends no further action. So kemarid repeats
  * the question meanwhile, without an action.
+ *
+ * The last function parses the arguments into a struct question. Then decide()
+ * looks for a request that ends the guest, and otherwise applies the rules for
+ * a promotable or a non-promotable VM, of which the first that matches wins.
  */
 #include "kemarictl/helper/verdict.h"
 
@@ -37,7 +41,8 @@
 #define prop kmr_ctl_cib_prop
 
 struct question {
-    const char *action;         /* "demote", "stop", or "" if kemarid asks */
+    bool by_pacemaker; /* It demotes or stops; otherwise kemarid asks. */
+    bool demotes, promotable;
     const char *config, *disks; /* the instance's parameters, or "" */
     /* These have node names from Pacemaker's notification, between spaces. */
     const char *to_start, *to_stop, *to_promote, *promoted, *unpromoted;
@@ -46,8 +51,7 @@ struct question {
     const xmlNode *node;      /* the local one */
     const xmlNode *primitive; /* the VM's, or NULL if it is deleted */
     GArray *requirements;     /* the resources that it needs (cib_intent.h) */
-    bool promotable, quorate;
-    bool is_action; /* Pacemaker asks, and not kemarid on its own. */
+    bool quorate;
 };
 
 /* ---- Pacemaker's plan, from the node lists of its notifications ---- */
@@ -82,8 +86,9 @@ static bool others_stay(const struct question *q)
 /* Returns false only if it is known that no node can take the guest. */
 static bool may_leave(const struct question *q)
 {
-    return q->promotable && q->quorate &&
-           (q->to_stop[0] == '\0' || others_stay(q));
+    bool knows_plan = q->to_stop[0] != '\0';
+
+    return q->promotable && q->quorate && (!knows_plan || others_stay(q));
 }
 
 /* ---- Requests ---- */
@@ -121,7 +126,7 @@ static enum kmr_end shutdown_request(const struct question *q)
     if (all_shut_down) {
         return KMR_END_CLUSTER_SHUTDOWN;
     }
-    if ((q->is_action && !may_leave(q)) ||
+    if ((q->by_pacemaker && !may_leave(q)) ||
         g_get_real_time() / G_USEC_PER_SEC > since + SHUTDOWN_WAIT_S) {
         return KMR_END_NODE_SHUTDOWN;
     }
@@ -137,7 +142,7 @@ static bool ticket_lapses(const struct question *q)
     gint64 expiry = kmr_ctl_intent_ticket_expiry(q->primitive);
 
     return !q->quorate && expiry != 0 &&
-           (q->is_action || expiry <= g_get_real_time() / G_USEC_PER_SEC);
+           (q->by_pacemaker || expiry <= g_get_real_time() / G_USEC_PER_SEC);
 }
 
 /* Returns the request that ends the guest, or KMR_END_NONE. */
@@ -301,7 +306,7 @@ static bool loses_storage(const struct question *q)
 {
     g_autoptr(xmlDoc) graph = NULL;
 
-    for (unsigned i = 0; q->is_action && i < q->requirements->len; i++) {
+    for (unsigned i = 0; q->by_pacemaker && i < q->requirements->len; i++) {
         const struct kmr_ctl_requirement *each = requirement(q, i);
 
         if (each->is_vms || !is_storage(each->primitive)) {
@@ -339,7 +344,7 @@ static bool boots_elsewhere(const struct question *q)
 
 static const char *decide_nonpromotable(const struct question *q)
 {
-    if (!q->is_action) {
+    if (!q->by_pacemaker) {
         return "stay";
     }
     if (is_reconfigured(q)) {
@@ -356,32 +361,29 @@ static const char *decide_nonpromotable(const struct question *q)
 
 static const char *decide_promotable(const struct question *q)
 {
-    bool demotes = strcmp(q->action, "demote") == 0;
     bool restarts = is_listed(q->to_start, q->node);
+    bool stays_stopped = is_listed(q->to_stop, q->node) && !restarts;
 
-    if (q->quorate && demotes && promotes_another(q)) {
+    if (q->quorate && q->demotes && promotes_another(q)) {
         return "leave";
     }
-    if (q->is_action && is_reconfigured(q)) {
+    if (q->by_pacemaker && is_reconfigured(q)) {
         return kmr_end_word(KMR_END_RECONFIGURED);
     }
     if (loses_storage(q)) {
         return may_leave(q) ? "leave" : kmr_end_word(KMR_END_STORAGE);
     }
     /* Without quorum no guest can move, and a standby may be its last copy. */
-    if (!q->quorate || (restarts && !demotes)) {
+    if (!q->quorate || (restarts && !q->demotes)) {
         return "stay";
     }
     /* Between two banned nodes, a guest would be handed over forever. */
-    if (!q->is_action && has_score(q, q->node, KMR_SCORE_OWNER) &&
+    if (!q->by_pacemaker && has_score(q, q->node, KMR_SCORE_OWNER) &&
         !has_eligible_standby(q)) {
         return "stay";
     }
-    if (is_sent_away(q) ||
-        (is_listed(q->to_stop, q->node) && !restarts && others_stay(q))) {
-        return "leave";
-    }
-    return "stay";
+    return is_sent_away(q) || (stays_stopped && others_stay(q)) ? "leave"
+                                                                : "stay";
 }
 
 /* The CIB of a node that has yet to join may be outdated. */
@@ -397,8 +399,9 @@ static const char *decide(struct question *q)
     g_autoptr(GArray) requirements = NULL;
     enum kmr_end end;
 
-    if (!q->is_action && (kmr_ctl_intent_is_unmanaged(q->primitive, q->node) ||
-                          !has_joined(q))) {
+    if (!q->by_pacemaker &&
+        (kmr_ctl_intent_is_unmanaged(q->primitive, q->node) ||
+         !has_joined(q))) {
         return "stay";
     }
     if (!q->primitive) {
@@ -414,8 +417,11 @@ static const char *decide(struct question *q)
 
 const char *kmr_ctl_verdict(int argc, const char *const *argv)
 {
+    const char *action = kmr_ipc_value(argc, argv, "action");
     struct question q = {
-        .action = kmr_ipc_value(argc, argv, "action"),
+        .by_pacemaker = action[0] != '\0',
+        .demotes = strcmp(action, "demote") == 0,
+        .promotable = strcmp(kmr_ipc_value(argc, argv, "promotable"), "0") != 0,
         .config = kmr_ipc_value(argc, argv, "config"),
         .disks = kmr_ipc_value(argc, argv, "disks"),
         .to_start = kmr_ipc_value(argc, argv, "start-nodes"),
@@ -447,8 +453,6 @@ const char *kmr_ctl_verdict(int argc, const char *const *argv)
         return NULL;
     }
     q.primitive = kmr_ctl_cib_primitive(cluster.config, resource);
-    q.promotable = strcmp(kmr_ipc_value(argc, argv, "promotable"), "0") != 0;
     q.quorate = !kmr_ctl_cib_is_false(prop(q.cib, "have-quorum"));
-    q.is_action = q.action[0] != '\0';
     return decide(&q);
 }

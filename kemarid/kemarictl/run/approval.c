@@ -14,9 +14,7 @@
 
 struct kmr_ctl_approval {
     struct kmr_ctl_plan plan; /* the effects that are approved so far */
-    /*
-     * The guard has its own snapshot, so that no view of the command changes.
-     */
+    /* The guard has its own snapshot, so that the command's view stays. */
     struct kmr_ctl_cluster cluster;
     GHashTable *locks; /* by name, without the runner's own */
     GHashTable *said;  /* the lines that the user has seen */

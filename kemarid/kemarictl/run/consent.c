@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Compares the guard's remarks with the command line. See consent.h. */
+/*
+ * Compares the guard's remarks with the command line. See consent.h. A remark
+ * that needs a consent has an `option`, a list of flags of which one will do.
+ * Such a remark is either a loss of data, or else a "risk".
+ */
 #include "kemarictl/run/consent.h"
 
 #include <errno.h>
@@ -83,9 +87,9 @@ static kmr_err accept_losses(const struct kmr_ctl_operation *op,
     const char *path = kmr_ctl_text(PREVIEW_FILE, op->vm.name);
     const char *losses = list_losses(op, ruling);
     bool given = kmr_ctl_command_flag(op->args, KMR_CTL_ACCEPT_DATA_LOSS);
-    bool is_void = given && exceeds_preview(losses, path);
+    bool is_accepted = given ? !exceeds_preview(losses, path) : confirmed;
 
-    if (!op->dry_run && !is_void && (given || confirmed)) {
+    if (is_accepted && !op->dry_run) {
         unlink(path);
         return 0;
     }
@@ -94,7 +98,7 @@ static kmr_err accept_losses(const struct kmr_ctl_operation *op,
     if (op->dry_run) {
         return 0;
     }
-    if (is_void) {
+    if (given) {
         return kmr_ctl_fail(-ENOKEY,
                             "nothing was changed, because the last preview did "
                             "not list all of this; to accept it, repeat the "
@@ -147,8 +151,7 @@ kmr_err kmr_ctl_consent_get(struct kmr_ctl_operation *op,
 {
     g_autoptr(GHashTable) offered =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
-    /* This is the first missing consent that is not to a loss of data. */
-    const struct kmr_ctl_remark *risk = NULL;
+    const struct kmr_ctl_remark *risk = NULL; /* the first without consent */
     bool is_missing = false;
 
     KMR_INFO_EACH(remark, ruling->remarks) {
@@ -164,16 +167,14 @@ kmr_err kmr_ctl_consent_get(struct kmr_ctl_operation *op,
         }
     }
     /* The real command would ask, so a dry run has nothing to refuse. */
-    if (op->dry_run && op->question) {
-        risk = NULL;
-    }
+    bool would_ask = op->dry_run && op->question;
     bool confirmed = is_missing && confirm(op);
 
-    if (risk && !confirmed && risk->refusal) {
-        return kmr_ctl_fail(-ECANCELED, "%s", risk->refusal);
-    }
-    if (risk && !confirmed) {
-        return kmr_ctl_fail(-ECANCELED, "to accept this, add %s", risk->option);
+    if (risk && !(confirmed || would_ask)) {
+        return risk->refusal
+                   ? kmr_ctl_fail(-ECANCELED, "%s", risk->refusal)
+                   : kmr_ctl_fail(-ECANCELED, "to accept this, add %s",
+                                  risk->option);
     }
     /*
      * A plan without a loss leaves PREVIEW_FILE alone. Otherwise a timer's

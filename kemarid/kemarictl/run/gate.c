@@ -3,6 +3,9 @@
  * Lets a step pass only while the guard approves of it; see gate.h. The cluster
  * may change while a command runs. So the guard judges the whole plan again
  * before the first step, and each harmful effect before it begins.
+ *
+ * A step is a call that is about to change something. It names the `kinds` of
+ * effect that would cover it, and its `subject`: a VM, a node, a path, or NULL.
  */
 #include "kemarictl/run/gate.h"
 
@@ -32,8 +35,10 @@ static struct gate {
 
 /* ---- The ban ---- */
 
-/* Adds or lifts a constraint that keeps `vm` from booting anywhere. */
-static kmr_err set_ban(xmlNode *config, const char *vm, bool on)
+enum ban { LIFT, IMPOSE };
+
+/* The ban is a constraint that keeps `vm` from booting anywhere. */
+static kmr_err set_ban(xmlNode *config, const char *vm, enum ban ban)
 {
     const xmlNode *resource =
         kmr_xml_find(kmr_ctl_vm_resource_primitive(config, vm),
@@ -41,7 +46,7 @@ static kmr_err set_ban(xmlNode *config, const char *vm, bool on)
     xmlNode *constraints = kmr_xml_child(config, "constraints");
 
     kmr_xml_drop(kmr_xml_findf(constraints, "*[@id='" BAN_ID "']", vm));
-    if (on && resource) {
+    if (ban == IMPOSE && resource) {
         kmr_ctl_cib_put(constraints,
                         "<rsc_location id='" BAN_ID "' rsc='%s'>"
                         "<rule id='" BAN_ID "-rule' score='-INFINITY'>"
@@ -53,12 +58,12 @@ static kmr_err set_ban(xmlNode *config, const char *vm, bool on)
     return 0;
 }
 
-static kmr_err commit_ban(const char *vm, bool on)
+static kmr_err commit_ban(const char *vm, enum ban ban)
 {
     KMR_CTL_CLUSTER_AUTO struct kmr_ctl_cluster cluster = {};
 
-    gate.banned = on ? g_intern_string(vm) : NULL;
-    return KMR_CTL_CLUSTER_CHANGE(&cluster, set_ban, vm, on);
+    gate.banned = ban == IMPOSE ? g_intern_string(vm) : NULL;
+    return KMR_CTL_CLUSTER_CHANGE(&cluster, set_ban, vm, ban);
 }
 
 /*
@@ -67,11 +72,11 @@ static kmr_err commit_ban(const char *vm, bool on)
  */
 static kmr_err review_under_ban(const struct kmr_ctl_plan *step, const char *vm)
 {
-    TRY(commit_ban(vm, true));
+    TRY(commit_ban(vm, IMPOSE));
     int err = kmr_ctl_approval_review(gate.op, step);
 
     if (err) {
-        QUIETLY(commit_ban(vm, false));
+        QUIETLY(commit_ban(vm, LIFT));
     }
     return err;
 }
@@ -178,7 +183,7 @@ static kmr_err review_step(unsigned kinds, const char *subject, bool is_first)
 
 static kmr_err begin(unsigned kinds, const char *subject)
 {
-    bool is_first = !gate.has_begun;
+    bool is_first = !gate.has_begun; /* admit() changes that. */
 
     if (gate.is_undoing && !(kinds & KMR_CTL_LOSES)) {
         return 0;
@@ -240,7 +245,7 @@ void kmr_ctl_gate_close(bool success)
 {
     /* After a failure the ban stays, because some of the images may be gone. */
     if (success && gate.banned) {
-        QUIETLY(commit_ban(gate.banned, false));
+        QUIETLY(commit_ban(gate.banned, LIFT));
     }
     kmr_ctl_effect_set_gate(NULL);
     gate = (struct gate){};

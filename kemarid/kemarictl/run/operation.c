@@ -238,36 +238,39 @@ static kmr_err write_record(struct kmr_ctl_operation *op)
     return 0;
 }
 
+static kmr_err run_or_resume(struct kmr_ctl_operation *op)
+{
+    const struct kmr_ctl_command *command = op->args->command;
+    /* A drain may have begun since the check. A later one finds the record. */
+    int err = check_not_drained(op);
+
+    if (err) {
+        /* Nothing was done, so only earlier work keeps the record. */
+        op->unfinished = op->resuming;
+        return err;
+    }
+    return op->resuming && command->resume ? command->resume(op)
+                                           : call(command->run, op);
+}
+
 /* Carries out the approved plan, which is step 6 of operation.h. */
 static kmr_err apply(struct kmr_ctl_operation *op)
 {
-    const struct kmr_ctl_command *command = op->args->command;
+    /* Its kind is 0 unless the command leaves a record; `run` may reset it. */
     const struct kmr_ctl_unfinished *record = &op->record;
 
     if (!op->defines_late) {
         TRY(kmr_ctl_approval_lock_definitions(op));
     }
     kmr_ctl_gate_open(op);
-    if (command->moves_guests) {
+    if (op->args->command->moves_guests) {
         TRY(kmr_ctl_operation_watch_guests(op));
     }
     if (record->kind) {
         TRY(write_record(op));
     }
-    /*
-     * A drain may have begun since the first check. A later one finds the
-     * record.
-     */
-    int err = check_not_drained(op);
+    int err = run_or_resume(op);
 
-    if (err) {
-        /* Nothing was done, so only earlier work keeps the record. */
-        op->unfinished = op->resuming;
-    } else if (op->resuming && command->resume) {
-        err = command->resume(op);
-    } else {
-        err = call(command->run, op);
-    }
     if (err && op->wants_undo) {
         err = undo(op);
     }
@@ -310,7 +313,7 @@ static kmr_err make_plan(struct kmr_ctl_operation *op)
     return check_not_drained(op);
 }
 
-/* Returns the exit status. */
+/* Does steps 1 to 6 of operation.h, and returns the exit status. */
 static int run_phases(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_command *command = op->args->command;
