@@ -39,6 +39,12 @@ static const char *const step_names[] = {
 #undef X
 };
 
+/* The other members of `transfer` have a meaning only if this is true. */
+static bool exists(const struct kmr_ctl_transfer *transfer)
+{
+    return transfer->libvirt_xml != NULL;
+}
+
 bool kmr_ctl_transfer_is_pinned(const struct kmr_ctl_transfer *transfer)
 {
     return transfer->step != KMR_CTL_TRANSFER_PLANNED &&
@@ -236,30 +242,20 @@ static const char *pinned_to(const xmlNode *config, const char *vm)
                            vm);
 }
 
-/* `kemarictl cancel` runs on any node, and so cannot delete the file. */
-static bool is_canceled(const xmlNode *config, const char *vm)
-{
-    return kmr_ctl_unfinished_kind_of(config, vm) !=
-           KMR_CTL_UNFINISHED_TRANSFER;
-}
-
 /*
- * Before and after the pin, this node's libvirt has the domain, and no resource
- * is enabled. Otherwise the VM has moved on since the command was killed.
- * Continuing would then stop its guest, and boot this node's old disks.
+ * Returns true if the VM has moved on since the command was killed. Continuing
+ * would then stop its guest, and boot this node's old disks.
  */
-static kmr_err forget_if_obsolete(const struct kmr_ctl_cluster *cluster,
-                                  struct kmr_ctl_transfer *transfer)
+static bool is_obsolete(const struct kmr_ctl_cluster *cluster, const char *vm)
 {
-    struct kmr_ctl_local_domain domain;
-
-    TRY(kmr_ctl_local_domain_get(transfer->vm, &domain));
-    if (kmr_ctl_vm_resource_of(cluster, transfer->vm).enabled ||
-        is_canceled(cluster->config, transfer->vm) ||
-        (!domain.persistent && domain.state == KMR_CTL_RUN_OFF)) {
-        kmr_ctl_transfer_clear(transfer);
+    /* `kemarictl cancel` runs on any node, and so cannot delete the file. */
+    if (kmr_ctl_unfinished_kind_of(cluster->config, vm) !=
+        KMR_CTL_UNFINISHED_TRANSFER) {
+        return true;
     }
-    return 0;
+    /* A transfer has an enabled resource only while that is pinned. */
+    return !*pinned_to(cluster->config, vm) &&
+           kmr_ctl_vm_resource_of(cluster, vm).enabled;
 }
 
 bool kmr_ctl_transfer_is_active(const char *vm)
@@ -273,9 +269,7 @@ bool kmr_ctl_transfer_is_active(const char *vm)
     if (QUIETLY(kmr_ctl_cluster_load(&cluster, KMR_CTL_CLUSTER_CONFIG)) != 0) {
         return true;
     }
-    return !is_canceled(cluster.config, vm) &&
-           (*pinned_to(cluster.config, vm) ||
-            !kmr_ctl_vm_resource_of(&cluster, vm).enabled);
+    return !is_obsolete(&cluster, vm);
 }
 
 kmr_err kmr_ctl_transfer_open(const struct kmr_ctl_cluster *cluster,
@@ -284,6 +278,7 @@ kmr_err kmr_ctl_transfer_open(const struct kmr_ctl_cluster *cluster,
 {
     const char *vm = transfer->vm;
     const char *pinned = pinned_to(cluster->config, vm);
+    struct kmr_ctl_local_domain domain;
 
     TRY(kmr_ctl_cluster_require(cluster, KMR_CTL_CLUSTER_CONFIG));
     if (pinned[0] && strcmp(pinned, node) != 0) {
@@ -292,7 +287,10 @@ kmr_err kmr_ctl_transfer_open(const struct kmr_ctl_cluster *cluster,
                             pinned, vm);
     }
     TRY(load(transfer));
-    if (kmr_ctl_transfer_is_pinned(transfer) && !pinned[0]) {
+    if (!exists(transfer) || pinned[0]) {
+        return 0;
+    }
+    if (kmr_ctl_transfer_is_pinned(transfer)) {
         return kmr_ctl_fail(
             -ESTALE,
             "the constraint " PIN_ID
@@ -301,7 +299,12 @@ kmr_err kmr_ctl_transfer_open(const struct kmr_ctl_cluster *cluster,
             "-f " KMR_SAVED_STATE_DIR "/%s.{save,transfer}",
             vm, vm, vm);
     }
-    return transfer->libvirt_xml && !pinned[0]
-               ? forget_if_obsolete(cluster, transfer)
-               : 0;
+    /* Before and after the pin, this node's libvirt must have the domain. */
+    TRY(kmr_ctl_local_domain_get(vm, &domain));
+    bool in_libvirt = domain.persistent || domain.state != KMR_CTL_RUN_OFF;
+
+    if (is_obsolete(cluster, vm) || !in_libvirt) {
+        kmr_ctl_transfer_clear(transfer);
+    }
+    return 0;
 }
