@@ -39,26 +39,26 @@ static xmlNode *find_op(const xmlNode *config, const char *vm,
                          promotable ? of_clone : of_primitive);
 }
 
-static unsigned boot_s(const char *vm, uint32_t mib, bool restores)
+static uint32_t start_ms(const char *vm, uint32_t mib)
 {
-    uint32_t ms =
-        kmr_config_for_vm(kmr_ctl_settings(), vm, mib).timeouts.qemu_start_ms;
-
-    return (ms + (restores ? kmr_saved_state_load_ms(mib) : 0)) / 1000;
+    return kmr_config_for_vm(kmr_ctl_settings(), vm, mib)
+        .timeouts.qemu_start_ms;
 }
 
 uint32_t kmr_ctl_boot_time_ms(const xmlNode *config, const char *vm)
 {
-    return MIN(boot_s(vm, memory_mib(config, vm, NULL), false) + MARGIN_S,
-               TIMEOUT_MAX_S) *
-           1000;
+    unsigned needed_s = start_ms(vm, memory_mib(config, vm, NULL)) / 1000;
+
+    return MIN(needed_s + MARGIN_S, TIMEOUT_MAX_S) * 1000;
 }
 
 kmr_err kmr_ctl_boot_time_allow(xmlNode *config, const char *vm,
                                 const struct kmr_ctl_domain *domain,
                                 bool restores)
 {
-    unsigned needed_s = boot_s(vm, memory_mib(config, vm, domain), restores);
+    uint32_t mib = memory_mib(config, vm, domain);
+    uint32_t load_ms = restores ? kmr_saved_state_load_ms(mib) : 0;
+    unsigned needed_s = (start_ms(vm, mib) + load_ms) / 1000;
     unsigned timeout_s = MIN(needed_s + MARGIN_S, TIMEOUT_MAX_S);
     xmlNode *op = find_op(config, vm, "promote", "start");
 

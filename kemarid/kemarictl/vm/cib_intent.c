@@ -357,10 +357,7 @@ static bool is_listed(const GArray *list, struct kmr_ctl_requirement wanted)
     return false;
 }
 
-/*
- * Appends each primitive below `parent` that `id` names, with the flags of
- * `how`.
- */
+/* Appends each primitive below `parent` that `id` names, flagged as `how`. */
 static void require_below(GArray *list, const xmlNode *parent, const char *id,
                           struct kmr_ctl_requirement how)
 {
@@ -407,9 +404,10 @@ static bool is_startup(const char *action_or_role)
  * Within a sequential set, a member requires those before it. A set of an order
  * requires the previous set, and a set of a colocation the next one.
  */
-static void require_sets(GArray *list, const xmlNode *constraint, bool order,
+static void require_sets(GArray *list, const xmlNode *constraint,
                          struct kmr_ctl_requirement from)
 {
+    bool order = kmr_xml_is(constraint, "rsc_order");
     const char *attr = order ? "action" : "role";
 
     KMR_CTL_EACH_CHILD(set, constraint) {
@@ -462,7 +460,7 @@ static void require_by_order(GArray *list, const xmlNode *order,
         is_startup(prop(order, "then-action")) && !only_delays_boot(order)) {
         require(list, order, "first", prop(order, "first-action"), from);
     }
-    require_sets(list, order, true, from);
+    require_sets(list, order, from);
 }
 
 static void require_by_colocation(GArray *list, const xmlNode *colocation,
@@ -473,7 +471,7 @@ static void require_by_colocation(GArray *list, const xmlNode *colocation,
         require(list, colocation, "with-rsc", prop(colocation, "with-rsc-role"),
                 from);
     }
-    require_sets(list, colocation, false, from);
+    require_sets(list, colocation, from);
 }
 
 /*

@@ -20,6 +20,7 @@
 #define CHANGE_TIMEOUT_MS 90000u
 #define AWAIT_TIMEOUT_MS 180000u
 #define NOT_CONNECTED 102 /* an exit status of Pacemaker's tools */
+#define ANY_REVISION NULL
 #define ANY_CIB (KMR_CTL_CLUSTER_CIB | KMR_CTL_CLUSTER_CONFIG)
 
 /* ---- The parts ---- */
@@ -268,10 +269,7 @@ kmr_err kmr_ctl_cluster_load(struct kmr_ctl_cluster *cluster, unsigned parts)
     return kmr_ctl_cluster_require(cluster, parts);
 }
 
-/*
- * Returns those of `parts` that are loaded and have this `revision`, or any for
- * NULL.
- */
+/* Returns those of `parts` that are loaded, and have this `revision`. */
 static unsigned list_present(const struct kmr_ctl_cluster *cluster,
                              unsigned parts, const char *revision)
 {
@@ -281,7 +279,8 @@ static unsigned list_present(const struct kmr_ctl_cluster *cluster,
         const struct kmr_ctl_cluster_answer *answer = cluster->answers[i];
 
         if (answer && !answer->err &&
-            (!revision || g_strcmp0(answer->revision, revision) == 0)) {
+            (revision == ANY_REVISION ||
+             g_strcmp0(answer->revision, revision) == 0)) {
             present |= parts & parts_of[i];
         }
     }
@@ -291,8 +290,8 @@ static unsigned list_present(const struct kmr_ctl_cluster *cluster,
 kmr_err kmr_ctl_cluster_complete(struct kmr_ctl_cluster *cluster,
                                  unsigned parts)
 {
-    return kmr_ctl_cluster_load(cluster,
-                                parts & ~list_present(cluster, parts, NULL));
+    return kmr_ctl_cluster_load(cluster, parts & ~list_present(cluster, parts,
+                                                               ANY_REVISION));
 }
 
 kmr_err kmr_ctl_cluster_update(struct kmr_ctl_cluster *cluster, unsigned parts)
@@ -309,7 +308,7 @@ kmr_err kmr_ctl_cluster_update(struct kmr_ctl_cluster *cluster, unsigned parts)
         }
     }
     /* If this fails, so does the load, and each part then has the reason. */
-    if (list_present(cluster, watched, NULL)) {
+    if (list_present(cluster, watched, ANY_REVISION)) {
         QUIETLY(query_root(&live));
     }
     const char *revision = revision_of(live);
@@ -472,18 +471,19 @@ static kmr_err pass_gate(const char *old, const char *new)
 kmr_err kmr_ctl_cluster_prepare(const struct kmr_ctl_cluster *cluster,
                                 const xmlNode *config, const char **ret_patch)
 {
+    const char *committed = config->doc->_private;
     g_autofree char *edited = dump(config), *patch = NULL;
 
     *ret_patch = "";
-    if (g_str_equal(edited, config->doc->_private)) {
+    if (g_str_equal(edited, committed)) {
         return 0;
     }
-    TRY(make_patch(config->doc->_private, edited, &patch));
+    TRY(make_patch(committed, edited, &patch));
     /* The texts may differ although crm_diff finds no change. */
     if (!strchr(patch, '<')) {
         return 0;
     }
-    TRY(pass_gate(config->doc->_private, edited));
+    TRY(pass_gate(committed, edited));
     if (!cluster->without_quorum) {
         TRY(require_quorum());
     }

@@ -162,21 +162,21 @@ static kmr_err check_format(const xmlNode *template, const char *vm)
 static struct kmr_ctl_definition *parse_template(const xmlNode *template,
                                                  const char *vm)
 {
-    struct kmr_ctl_definition *definition =
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
         g_new0(struct kmr_ctl_definition, 1);
     g_autofree char *disks = read_value(template, vm, "disks");
 
     definition->vm = g_strdup(vm);
     definition->xml = read_value(template, vm, "domain");
     definition->origin = read_value(template, vm, "origin");
-    if (QUIETLY(check_format(template, vm)) != 0 || !disks ||
-        !kmr_ctl_definition_parse_storage(disks, &definition->storage) ||
-        !has_valid_origin(definition) || !definition->xml ||
-        QUIETLY(parse_domain(definition, vm)) != 0 ||
-        strcmp(definition->domain->vm, vm) != 0) {
-        g_clear_pointer(&definition, kmr_ctl_definition_free);
+    if (QUIETLY(check_format(template, vm)) == 0 && disks &&
+        kmr_ctl_definition_parse_storage(disks, &definition->storage) &&
+        has_valid_origin(definition) && definition->xml &&
+        QUIETLY(parse_domain(definition, vm)) == 0 &&
+        g_str_equal(definition->domain->vm, vm)) {
+        return g_steal_pointer(&definition);
     }
-    return definition;
+    return NULL;
 }
 
 kmr_err kmr_ctl_definition_load(const xmlNode *config, const char *vm,

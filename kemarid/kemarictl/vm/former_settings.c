@@ -36,11 +36,11 @@ static void add(struct listing *listing, const char *prefix, const char *name,
         .value = value,
         .has_rule = has_rule,
     };
-    size_t position = 0;
 
-    KMR_INFO_EACH(earlier, listing->settings) {
-        if (position++ < listing->overriding && !earlier->has_rule &&
-            g_str_equal(earlier->key, setting.key)) {
+    for (size_t i = 0; i < listing->overriding; i++) {
+        const struct kmr_ctl_former_setting *stronger = listing->settings[i];
+
+        if (!stronger->has_rule && g_str_equal(stronger->key, setting.key)) {
             return;
         }
     }

@@ -37,16 +37,6 @@ struct session {
     bool reused;                       /* Another VM has had this name. */
 };
 
-/* kemarid runs few tasks at a time, and many VMs may boot at once. */
-static kmr_err take_lock(int *fd)
-{
-    *fd = open(LOCK_FILE, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
-    if (*fd < 0 || flock(*fd, LOCK_EX) != 0) {
-        return kmr_ctl_error_file("lock", LOCK_FILE, -errno);
-    }
-    return 0;
-}
-
 static kmr_err fail_on(const struct nvram_answer *answer)
 {
     return kmr_ctl_fail(-EIO, "%s",
@@ -68,13 +58,20 @@ static kmr_err list_nodes(struct session *session)
     return 0;
 }
 
-/* Takes the `lock`, which the caller closes, and finds the newest label. */
-static kmr_err begin(struct session *session, int *lock)
+/*
+ * Takes this node's lock, and finds the newest label. The caller holds the lock
+ * until its KMR_CTL_FD_AUTO closes `*ret_lock`.
+ */
+static kmr_err begin(struct session *session, int *ret_lock)
 {
     struct nvram_request request = { .op = "survey", .vm = session->vm };
     struct nvram_answer **answers = NULL;
 
-    TRY(take_lock(lock));
+    /* kemarid runs few tasks at a time, and many VMs may boot at once. */
+    *ret_lock = open(LOCK_FILE, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (*ret_lock < 0 || flock(*ret_lock, LOCK_EX) != 0) {
+        return kmr_ctl_error_file("lock", LOCK_FILE, -errno);
+    }
     TRY(list_nodes(session));
     TRY(KMR_CTL_CALL_EACH(nvram, session->nodes, &request, &answers));
     KMR_INFO_EACH(answer, answers) {
@@ -170,7 +167,9 @@ static kmr_err publish(struct session *session)
     const char *image = file ? file : "";
 
     /* libvirt creates the file at the first boot. A later loss is no change. */
-    if (err && (err != -ENOENT || !session->boots)) {
+    bool may_be_first_boot = err == -ENOENT && session->boots;
+
+    if (err && !may_be_first_boot) {
         return err;
     }
     advance_label(session, session->node);
@@ -208,16 +207,18 @@ static kmr_err publish_nvram_run(const struct publish_nvram_request *request,
 
 /* ---- Fetching ---- */
 
-/*
- * Reads the file `path` of `node`, or its copy if `path` is NULL. The digest
- * must be `wanted`, or for NULL the one that the node reports.
- */
-static kmr_err download(const struct session *session, const char *node,
-                        const char *path, const char *wanted, GString *image)
+struct source {
+    const char *node;
+    const char *file;   /* Without it, the node sends its published copy. */
+    const char *digest; /* Without it, the one that the node reports counts. */
+};
+
+static kmr_err download(const char *vm, struct source source, GString *image)
 {
+    const char *node = source.node;
     struct nvram_request request = { .op = "read",
-                                     .vm = session->vm,
-                                     .path = path };
+                                     .vm = vm,
+                                     .path = source.file };
     struct nvram_reply reply;
 
     do {
@@ -230,20 +231,19 @@ static kmr_err download(const struct session *session, const char *node,
 
     g_autofree char *digest = kmr_ctl_nvram_file_digest(image->str);
 
-    if (strcmp(digest, wanted ? wanted : reply.digest) != 0) {
+    if (strcmp(digest, source.digest ? source.digest : reply.digest) != 0) {
         return kmr_ctl_fail(-EIO, "those from %s have the wrong digest", node);
     }
     return 0;
 }
 
 /* Replaces the local file by such a download, and keeps what it had. */
-static kmr_err install(const struct session *session, const char *node,
-                       const char *path, const char *wanted)
+static kmr_err install(const struct session *session, struct source source)
 {
     g_autoptr(GString) image = g_string_new(NULL);
     g_autofree char *old = NULL;
 
-    TRY(download(session, node, path, wanted, image));
+    TRY(download(session->vm, source, image));
     if (QUIETLY(kmr_ctl_nvram_file_read(session->path, &old)) == 0) {
         if (strcmp(old, image->str) == 0) {
             return 0;
@@ -289,8 +289,10 @@ static kmr_err fetch_only_version(const struct session *session)
         }
     }
     if (holder) {
-        return install(session, holder->node, session->path,
-                       holder->reply.digest);
+        return install(session,
+                       (struct source){ .node = holder->node,
+                                        .file = session->path,
+                                        .digest = holder->reply.digest });
     }
     if (absent) {
         return kmr_ctl_fail(
@@ -310,12 +312,12 @@ static kmr_err fetch_original(const struct session *session, const char *owner)
      * file at the defined path wins: an administrator may have changed the
      * definition, or made that file.
      */
-    bool renamed = strcmp(owner, session->node) == 0 &&
-                   g_file_test(session->path, G_FILE_TEST_EXISTS);
+    bool defined_wins = strcmp(owner, session->node) == 0 &&
+                        g_file_test(session->path, G_FILE_TEST_EXISTS);
     const char *path =
-        label->has_path && !renamed ? label->path : session->path;
+        label->has_path && !defined_wins ? label->path : session->path;
 
-    return install(session, owner, path, NULL);
+    return install(session, (struct source){ .node = owner, .file = path });
 }
 
 /*
@@ -343,9 +345,10 @@ static kmr_err fetch(const struct session *session)
     }
     /* An empty digest says that the guest has had no variables yet. */
     if (label->has_digest) {
-        return *label->digest
-                   ? install(session, session->keeper, NULL, label->digest)
-                   : 0;
+        struct source copy = { .node = session->keeper,
+                               .digest = label->digest };
+
+        return *label->digest ? install(session, copy) : 0;
     }
     if (*owner && !online) {
         return kmr_ctl_fail(
@@ -356,10 +359,11 @@ static kmr_err fetch(const struct session *session)
     return fetch_only_version(session);
 }
 
-static kmr_err explain(const struct session *session, int err)
+static kmr_err explain(const char *node, const char *vm, int err)
 {
-    return kmr_ctl_error_prefix(err, "%s lacks the UEFI variables of %s: ",
-                                session->node, session->vm);
+    return kmr_ctl_error_prefix(err,
+                                "%s lacks the UEFI variables of %s: ", node,
+                                vm);
 }
 
 /* ---- A boot ---- */
@@ -422,29 +426,15 @@ static kmr_err boot_nvram_run(const struct boot_nvram_request *request,
         .boots = true,
     };
 
-    return explain(&session,
+    return explain(session.node, session.vm,
                    boot(&session, request->previous, request->forced));
 }
 
 /* ---- Stopped VMs ---- */
 
-/* Publishes the local file of a stopped VM, with `fetches` after a fetch. */
-static kmr_err update(struct session *session, bool fetches)
-{
-    KMR_CTL_FD_AUTO int lock = -1;
+enum update { FETCH_AND_PUBLISH, ONLY_PUBLISH };
 
-    TRY(begin(session, &lock));
-    if (is_superseded(session)) {
-        return kmr_ctl_fail(-EAGAIN, "it was started meanwhile");
-    }
-    if (fetches) {
-        TRY(fetch(session));
-    }
-    return g_file_test(session->path, G_FILE_TEST_EXISTS) ? publish(session)
-                                                          : 0;
-}
-
-static kmr_err update_stopped(const struct kmr_ctl_vm *vm, bool fetches)
+static kmr_err update_stopped(const struct kmr_ctl_vm *vm, enum update how)
 {
     const struct kmr_ctl_domain *domain =
         vm->definition ? vm->definition->domain : NULL;
@@ -461,17 +451,25 @@ static kmr_err update_stopped(const struct kmr_ctl_vm *vm, bool fetches)
         .path = domain->nvram,
         .generation = vm->generation,
     };
-    int err = update(&session, fetches);
+    KMR_CTL_FD_AUTO int lock = -1;
 
-    return fetches ? explain(&session, err) : err;
+    TRY(begin(&session, &lock));
+    if (is_superseded(&session)) {
+        return kmr_ctl_fail(-EAGAIN, "it was started meanwhile");
+    }
+    if (how == FETCH_AND_PUBLISH) {
+        TRY(fetch(&session));
+    }
+    return g_file_test(session.path, G_FILE_TEST_EXISTS) ? publish(&session)
+                                                         : 0;
 }
 
 kmr_err kmr_ctl_nvram_fetch(const struct kmr_ctl_vm *vm)
 {
-    return update_stopped(vm, true);
+    return explain(vm->node, vm->name, update_stopped(vm, FETCH_AND_PUBLISH));
 }
 
 kmr_err kmr_ctl_nvram_replaced(const struct kmr_ctl_vm *vm)
 {
-    return update_stopped(vm, false);
+    return update_stopped(vm, ONLY_PUBLISH);
 }

@@ -64,12 +64,12 @@ static void add_names(GString *words, const GPtrArray *parts, GPtrArray *others)
         g_autofree char *name = g_strndup(part + 1, strcspn(part + 1, " />"));
         g_auto(GStrv) known = g_strsplit(words->str, " ", -1);
 
-        if (!g_ptr_array_find_with_equal_func(others, part, g_str_equal,
-                                              NULL) &&
-            !g_strv_contains((const char *const *)known, name) &&
-            g_strv_length(known) <= NAMES_MAX) {
-            g_string_append_printf(words, " %s", name);
+        if (g_ptr_array_find_with_equal_func(others, part, g_str_equal, NULL) ||
+            g_strv_contains((const char *const *)known, name) ||
+            g_strv_length(known) > NAMES_MAX) {
+            continue;
         }
+        g_string_append_printf(words, " %s", name);
     }
 }
 

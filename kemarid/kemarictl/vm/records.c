@@ -47,10 +47,10 @@ KMR_CTL_TASK(records, RECORDS_REQUEST, RECORDS_REPLY, .name = "records");
 
 /* ---- One node's part ---- */
 
-enum {
+enum kind {
     HISTORY = 1 << 0,  /* It describes the images. */
-    FOLLOWS = 1 << 1,  /* It gets the VM's new name. */
-    RESOURCE = 1 << 2, /* It is named after the resource. */
+    RESOURCE = 1 << 1, /* It is named after the resource, not the VM. */
+    OTHER = 1 << 2,
 };
 
 /*
@@ -59,31 +59,32 @@ enum {
  */
 static const struct file {
     const char *prefix, *suffix;
-    unsigned flags;
+    enum kind kind;
+    bool follows; /* It gets the VM's new name. */
 } files[] = {
-    { STATE, ".state", 0 },
-    { STATE, ".state.bad", 0 },
-    { STATE, ".state.foreign", 0 },
-    { STATE ".", ".state.reserve", 0 },
-    { STATE, ".replica", HISTORY | FOLLOWS },
-    { STATE, ".mismatches", HISTORY | FOLLOWS },
-    { STATE, ".libvirt.xml", HISTORY },
-    { STATE, ".bitmap", FOLLOWS },
-    { STATE, ".read-only", FOLLOWS },
-    { STATE, ".nvram", FOLLOWS },
-    { STATE, ".nvram.old", FOLLOWS },
-    { STATE, ".nvram.part", 0 },
-    { STATE, ".undo", 0 },
-    { KMR_DOMXML_CACHE_DIR, ".xml", 0 },
-    { RUN, ".pid", 0 },
-    { RUN, ".disks", 0 },
-    { RUN, ".moves", 0 },
-    { RUN, ".preview", 0 },
-    { RUN, ".backup.lock", 0 },
-    { RUN, ".replica.lock", 0 },
-    { RUN, ".name", RESOURCE },
-    { RUN, ".parameters", RESOURCE },
-    { RUN, ".completed", RESOURCE },
+    { STATE, ".state", .kind = OTHER },
+    { STATE, ".state.bad", .kind = OTHER },
+    { STATE, ".state.foreign", .kind = OTHER },
+    { STATE ".", ".state.reserve", .kind = OTHER },
+    { STATE, ".replica", .kind = HISTORY, .follows = true },
+    { STATE, ".mismatches", .kind = HISTORY, .follows = true },
+    { STATE, ".libvirt.xml", .kind = HISTORY },
+    { STATE, ".bitmap", .kind = OTHER, .follows = true },
+    { STATE, ".read-only", .kind = OTHER, .follows = true },
+    { STATE, ".nvram", .kind = OTHER, .follows = true },
+    { STATE, ".nvram.old", .kind = OTHER, .follows = true },
+    { STATE, ".nvram.part", .kind = OTHER },
+    { STATE, ".undo", .kind = OTHER },
+    { KMR_DOMXML_CACHE_DIR, ".xml", .kind = OTHER },
+    { RUN, ".pid", .kind = OTHER },
+    { RUN, ".disks", .kind = OTHER },
+    { RUN, ".moves", .kind = OTHER },
+    { RUN, ".preview", .kind = OTHER },
+    { RUN, ".backup.lock", .kind = OTHER },
+    { RUN, ".replica.lock", .kind = OTHER },
+    { RUN, ".name", .kind = RESOURCE },
+    { RUN, ".parameters", .kind = RESOURCE },
+    { RUN, ".completed", .kind = RESOURCE },
 };
 
 static const char *path_of(const struct file *file, const char *name)
@@ -91,14 +92,12 @@ static const char *path_of(const struct file *file, const char *name)
     return kmr_ctl_text("%s%s%s", file->prefix, name, file->suffix);
 }
 
-/* Deletes each file that has all the flags `with`, and none of `without`. */
-static kmr_err delete_files(const char *name, unsigned with, unsigned without)
+static kmr_err delete_files(const char *name, unsigned kinds)
 {
     for (size_t i = 0; i < G_N_ELEMENTS(files); i++) {
         const char *path = path_of(&files[i], name);
 
-        if ((files[i].flags & (with | without)) == with && unlink(path) != 0 &&
-            errno != ENOENT) {
+        if ((files[i].kind & kinds) && unlink(path) != 0 && errno != ENOENT) {
             return kmr_ctl_error_file("delete", path, -errno);
         }
     }
@@ -157,13 +156,14 @@ static kmr_err send_undefine(const char *vm, const char *first,
 static kmr_err forget_here(const struct records_request *request,
                            struct records_reply *reply)
 {
-    bool keep = has_images(request->vm);
+    bool keeps_history = has_images(request->vm);
 
-    TRY(send_undefine(request->vm, keep ? NULL : "--history", NULL, reply));
+    TRY(send_undefine(request->vm, keeps_history ? NULL : "--history", NULL,
+                      reply));
     if (kmr_text_is_name(request->resource)) {
-        TRY(delete_files(request->resource, RESOURCE, 0));
+        TRY(delete_files(request->resource, RESOURCE));
     }
-    return delete_files(request->vm, 0, RESOURCE | (keep ? HISTORY : 0));
+    return delete_files(request->vm, keeps_history ? OTHER : OTHER | HISTORY);
 }
 
 static kmr_err delete_history(const char *vm)
@@ -173,7 +173,7 @@ static kmr_err delete_history(const char *vm)
     }
     /* With these options, kemarid keeps the VM, but drops its mismatches. */
     TRY(send_undefine(vm, "--dry-run", "--history", &(struct records_reply){}));
-    return delete_files(vm, HISTORY, 0);
+    return delete_files(vm, HISTORY);
 }
 
 /* Keeps the history under another name if it is not of `domain`'s images. */
@@ -221,7 +221,7 @@ static kmr_err rename_here(const struct records_request *request,
     for (size_t i = 0; i < G_N_ELEMENTS(files); i++) {
         const char *old = path_of(&files[i], request->vm);
 
-        if ((files[i].flags & FOLLOWS) &&
+        if (files[i].follows &&
             rename(old, path_of(&files[i], request->to)) != 0 &&
             errno != ENOENT) {
             return kmr_ctl_error_file("rename", old, -errno);
@@ -318,7 +318,7 @@ static kmr_err run_on_all(const struct kmr_ctl_vm *vm, const char *op,
                                     kmr_ctl_task_blame(answer->node,
                                                        answer->error));
             }
-            if (answer->err ||
+            if (answer->err == EX_TEMPFAIL ||
                 (answer->reply.known && strcmp(op, "forget") == 0)) {
                 busy = answer->node;
             }
