@@ -54,19 +54,20 @@ static const char *find_objection(const struct kmr_qcow2 *header)
 static const char *add_base(xmlNode *layer, const char *overlay,
                             const struct kmr_qcow2 *header, GString *report)
 {
-    g_autofree char *directory = g_path_get_dirname(overlay), *real = NULL;
+    g_autofree char *directory = g_path_get_dirname(overlay);
     g_autofree char *path =
         g_build_filename(header->backing[0] == '/' ? "" : directory,
                          header->backing, NULL);
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_PATH);
     struct stat status;
 
-    if (fd == -ELOOP) {
-        return "it " KMR_SAFEPATH_REFUSED;
+    if (fd < 0) {
+        return fd == -ELOOP ? "it " KMR_SAFEPATH_REFUSED : strerror(-fd);
     }
-    real = realpath(path, NULL);
-    if (fd < 0 || !real || fstat(fd, &status) != 0) {
-        return strerror(fd < 0 ? -fd : errno);
+    g_autofree char *real = realpath(path, NULL);
+
+    if (!real || fstat(fd, &status) != 0) {
+        return strerror(errno);
     }
     if (!S_ISREG(status.st_mode) && !S_ISBLK(status.st_mode)) {
         return "it is neither a file nor a block device";
@@ -85,10 +86,7 @@ static const char *add_base(xmlNode *layer, const char *overlay,
     return NULL;
 }
 
-/*
- * Returns true if the qcow2 header of `layer` names a base, and its XML does
- * not. It then gets that header.
- */
+/* Reads the header of `layer`. Returns true if only that names a base. */
 static bool has_undeclared_base(const struct kmr_ctl_disk *layer,
                                 const char *path, struct kmr_qcow2 *ret_header)
 {
@@ -132,9 +130,7 @@ static void complete_disk(const struct kmr_ctl_disk *disk, GString *report)
                                    "ERROR", path, name, objection);
             return;
         }
-        /*
-         * Only the XML has the new base so far, so the layer is parsed again.
-         */
+        /* Only the XML has the new base yet, so the layer is parsed again. */
         layer = kmr_ctl_disk_read(layer->element)->backing;
     }
 }

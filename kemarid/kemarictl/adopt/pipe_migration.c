@@ -25,22 +25,21 @@
 /* Auto-converge has nearly stopped the vCPUs after about 20 passes. */
 #define PASSES_MAX 50
 
-/*
- * Hands `pipe_fd` to QEMU, and starts a migration into it at unlimited speed.
- * With a downtime limit of 0, QEMU pauses the guest after its first pass.
- */
+/* With a downtime limit of 0, QEMU pauses the guest after its first pass. */
+#define ONE_PASS SET_PARAMETER("\"downtime-limit\": 0")
+#define FULL_SPEED SET_PARAMETER("\"max-bandwidth\": 1099511627776")
+#define SET_PARAMETER(member) \
+    "{\"execute\": \"migrate-set-parameters\", \"arguments\": {" member "}}"
+#define AUTO_CONVERGE                                             \
+    "{\"execute\": \"migrate-set-capabilities\", \"arguments\": " \
+    "{\"capabilities\": [{\"capability\": \"auto-converge\", "    \
+    "\"state\": true}]}}"
+#define MIGRATE \
+    "{\"execute\": \"migrate\", \"arguments\": {\"uri\": \"fd:kemari\"}}"
+
+/* Hands `pipe_fd` to QEMU, and starts a migration into it. */
 static kmr_err start_migration(const char *vm, bool one_pass, int pipe_fd)
 {
-    const char *const commands[] = {
-        one_pass ? "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
-                   "{\"downtime-limit\": 0}}"
-                 : "{\"execute\": \"migrate-set-capabilities\", \"arguments\": "
-                   "{\"capabilities\": [{\"capability\": \"auto-converge\", "
-                   "\"state\": true}]}}",
-        "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
-        "{\"max-bandwidth\": 1099511627776}}",
-        "{\"execute\": \"migrate\", \"arguments\": {\"uri\": \"fd:kemari\"}}",
-    };
     /* A child inherits no descriptor, so the shell opens the pipe again. */
     g_autofree char *path =
         g_strdup_printf("/proc/%d/fd/%d", (int)getpid(), pipe_fd);
@@ -52,10 +51,10 @@ static kmr_err start_migration(const char *vm, bool one_pass, int pipe_fd)
                  kmr_ctl_program_libvirt_uri(), "qemu-monitor-command",
                  "--pass-fds=3", domain, "getfd", "{\"fdname\": \"kemari\"}"),
         NULL, TIMEOUT_MS, NULL));
-    for (size_t i = 0; i < G_N_ELEMENTS(commands); i++) {
-        TRY(kmr_ctl_local_domain_qmp(vm, commands[i], NULL));
-    }
-    return 0;
+    TRY(kmr_ctl_local_domain_qmp(vm, one_pass ? ONE_PASS : AUTO_CONVERGE,
+                                 NULL));
+    TRY(kmr_ctl_local_domain_qmp(vm, FULL_SPEED, NULL));
+    return kmr_ctl_local_domain_qmp(vm, MIGRATE, NULL);
 }
 
 /* The pipe's reading end, behind a FILE that can give the migration up. */
@@ -123,30 +122,27 @@ kmr_err kmr_ctl_pipe_migration_run(const char *vm, bool one_pass,
     if (!in || pipe2(ends, O_CLOEXEC) != 0) {
         return kmr_ctl_fail(-EIO, "cannot create a pipe: %s", strerror(errno));
     }
-    source.fd = ends[0];
+    KMR_CTL_FD_AUTO int reader = ends[0];
+
+    source.fd = reader;
     stream.in = in;
-    fcntl(source.fd, F_SETPIPE_SZ, PIPE_BYTES);
+    fcntl(reader, F_SETPIPE_SZ, PIPE_BYTES);
     setvbuf(in, buffer, _IOFBF, PIPE_BYTES);
     int err = start_migration(vm, one_pass, ends[1]);
 
     close(ends[1]);
-    if (err) {
-        close(source.fd);
-        return err;
-    }
+    TRY(err);
     err = kmr_ctl_ram_stream_split(&stream, holder);
     /* Closing the pipe cancels a migration that is still running. */
-    close(source.fd);
+    kmr_ctl_fd_close(&reader);
     if (feof(in)) {
         TRY(check_completed(vm, one_pass));
     }
-    if (!err) {
-        return 0;
-    }
-    if (source.failure) {
+    if (err && source.failure) {
         return kmr_ctl_fail(err, "%s", source.failure);
     }
-    return kmr_ctl_fail(err, "%s",
-                        err == -EBADMSG ? "its stream has an unknown format"
-                                        : strerror(-err));
+    if (err == -EBADMSG) {
+        return kmr_ctl_fail(err, "its stream has an unknown format");
+    }
+    return err ? kmr_ctl_fail(err, "%s", strerror(-err)) : 0;
 }

@@ -82,16 +82,16 @@ bool kmr_ctl_split_state_is_lost(const struct kmr_ctl_transfer *transfer)
 }
 
 /*
- * Writes the split state `path` with the RAM of `stream` to `scratch`, in the
- * blocks that were reserved for an undo, and renames that over `path`. Returns
- * 0 or -errno.
+ * Writes the split state `path` and its `ram` to `scratch`, in the blocks that
+ * were reserved for an undo, and renames that over `path`. Returns 0 or -errno.
  */
-static int join(struct kmr_ctl_ram_stream stream, const char *vm,
+static int join(uint8_t *ram, uint64_t ram_bytes, const char *vm,
                 const char *path, const char *scratch)
 {
     int fd = kmr_ctl_undo_space_take(vm, scratch);
-    g_autoptr(FILE) out = stream.out = fd < 0 ? NULL : fdopen(fd, "w");
-    g_autoptr(FILE) in = stream.in = out ? fopen(path, "re") : NULL;
+    g_autoptr(FILE) out = fd < 0 ? NULL : fdopen(fd, "w");
+    g_autoptr(FILE) in = out ? fopen(path, "re") : NULL;
+    struct kmr_ctl_ram_stream stream = { in, out, ram, ram_bytes };
     struct stat status;
 
     if (!in || fstat(fileno(in), &status) != 0) {
@@ -103,9 +103,24 @@ static int join(struct kmr_ctl_ram_stream stream, const char *vm,
         return -errno;
     }
     /* transfer_save.c takes the mtime for the time of the save. */
-    futimens(fileno(out),
-             (struct timespec[]){ status.st_atim, status.st_mtim });
-    return fsync(fileno(out)) == 0 && rename(scratch, path) == 0 ? 0 : -errno;
+    futimens(fd, (struct timespec[]){ status.st_atim, status.st_mtim });
+    return fsync(fd) == 0 && rename(scratch, path) == 0 ? 0 : -errno;
+}
+
+static int map_and_join(const json_t *split, const char *vm, const char *path,
+                        const char *scratch)
+{
+    uint64_t bytes = (uint64_t)kmr_ctl_json_int(split, "bytes");
+    KMR_CTL_FD_AUTO int fd = fetch_ram(split);
+
+    if (fd < 0) {
+        return fd;
+    }
+    void *ram = mmap(NULL, bytes, PROT_READ, MAP_SHARED, fd, 0);
+    int err = ram == MAP_FAILED ? -errno : join(ram, bytes, vm, path, scratch);
+
+    munmap(ram, bytes);
+    return err;
 }
 
 kmr_err kmr_ctl_split_state_join(const struct kmr_ctl_transfer *transfer)
@@ -113,24 +128,13 @@ kmr_err kmr_ctl_split_state_join(const struct kmr_ctl_transfer *transfer)
     g_autofree char *path = kmr_saved_state_path(transfer->vm);
     g_autofree char *scratch = kmr_saved_state_retired_path(transfer->vm);
     const json_t *split = find_split(transfer);
-    struct kmr_ctl_ram_stream stream = {
-        .ram_bytes = (uint64_t)kmr_ctl_json_int(split, "bytes"),
-    };
-    int fd, err;
 
     if (!split) {
         return 0;
     }
     printf("Writing the guest's memory to %s\n", path);
-    err = fd = fetch_ram(split);
-    if (fd >= 0) {
-        stream.ram = mmap(NULL, stream.ram_bytes, PROT_READ, MAP_SHARED, fd, 0);
-        err = stream.ram == MAP_FAILED
-                  ? -errno
-                  : join(stream, transfer->vm, path, scratch);
-        munmap(stream.ram, stream.ram_bytes);
-        close(fd);
-    }
+    int err = map_and_join(split, transfer->vm, path, scratch);
+
     unlink(scratch);
     return err ? kmr_ctl_fail(err, "cannot write %s: %s", path, strerror(-err))
                : 0;

@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/*
- * Starts a guest in plain libvirt, and removes it from the cluster. See
- * transfer_back.h. `maps` says that the new QEMU maps the RAM of a split state
- * (split_state.h), which need not be written to the file first.
- */
+/* Moves a guest from the cluster into plain libvirt; see transfer_back.h. */
 #include "kemarictl/adopt/transfer_back.h"
 
 #include <errno.h>
@@ -30,6 +26,9 @@
 
 #define STOP_TIMEOUT_MS 600000u /* besides the guest's time to shut down */
 #define CLOSE_TIMEOUT_MS 5000u
+
+/* This says how the new QEMU gets the RAM of a split state (split_state.h). */
+enum ram_source { RAM_MAPPED, RAM_FROM_FILE };
 
 kmr_err kmr_ctl_transfer_back_stop(struct kmr_ctl_vm *vm)
 {
@@ -62,16 +61,16 @@ static kmr_err release_reservations(const xmlNode *config,
 }
 
 /*
- * Loads the saved state into a new QEMU, which stays paused. With `maps`, the
- * disk space for a joined state remains reserved, in case this attempt fails.
+ * Loads the saved state into a new QEMU, which stays paused. If it maps the
+ * RAM, the disk space for a joined state stays reserved for a second attempt.
  */
-static kmr_err restore(struct kmr_ctl_transfer *transfer, bool maps)
+static kmr_err restore(struct kmr_ctl_transfer *transfer, enum ram_source ram)
 {
     g_autofree char *file = kmr_saved_state_path(transfer->vm);
     struct stat status = {};
 
     TRY(kmr_ctl_transfer_save_check(transfer));
-    if (!maps) {
+    if (ram == RAM_FROM_FILE) {
         TRY(kmr_ctl_split_state_join(transfer));
         kmr_ctl_undo_space_free(transfer->vm);
     }
@@ -114,7 +113,8 @@ static kmr_err define(const struct kmr_ctl_transfer *transfer,
  * what is done already.
  */
 static kmr_err start_in_libvirt(struct kmr_ctl_vm *vm,
-                                struct kmr_ctl_transfer *transfer, bool maps)
+                                struct kmr_ctl_transfer *transfer,
+                                enum ram_source ram)
 {
     struct kmr_ctl_local_domain domain;
 
@@ -124,7 +124,7 @@ static kmr_err start_in_libvirt(struct kmr_ctl_vm *vm,
         TRY(kmr_ctl_transfer_tpm_give_back(vm->cluster.config, transfer));
     }
     if (domain.state == KMR_CTL_RUN_OFF && kmr_saved_state_exists(vm->name)) {
-        TRY(restore(transfer, maps));
+        TRY(restore(transfer, ram));
         domain.state = KMR_CTL_RUN_RESTORED;
     }
     bool is_off = domain.state == KMR_CTL_RUN_OFF;
@@ -137,11 +137,11 @@ static kmr_err start_in_libvirt(struct kmr_ctl_vm *vm,
         return kmr_ctl_virtual_domain_prepare(vm, transfer,
                                               transfer->running || !is_off);
     }
-    if (!is_off || !transfer->running) {
-        return 0;
+    if (is_off && transfer->running) {
+        puts("Booting the guest in libvirt");
+        return kmr_ctl_local_domain_run(KMR_ARGV("start", vm->name), NULL);
     }
-    puts("Booting the guest in libvirt");
-    return kmr_ctl_local_domain_run(KMR_ARGV("start", vm->name), NULL);
+    return 0;
 }
 
 static kmr_err leave_cluster(struct kmr_ctl_vm *vm,
@@ -166,7 +166,7 @@ static kmr_err leave_cluster(struct kmr_ctl_vm *vm,
     }
     puts("Stopping the resource");
     TRY(kmr_ctl_transfer_back_stop(vm));
-    TRY(start_in_libvirt(vm, transfer, false));
+    TRY(start_in_libvirt(vm, transfer, RAM_FROM_FILE));
     kmr_ctl_transfer_tpm_end(transfer);
     puts("Removing the VM from the cluster");
     /* The resource takes its location constraint, the pin, with it. */
@@ -214,7 +214,8 @@ static kmr_err resume_at_once(struct kmr_ctl_transfer *transfer,
                               struct kmr_ctl_vm *vm)
 {
     TRY(kmr_ctl_transfer_set_role(vm, transfer));
-    return wait_until_closed(vm) ? start_in_libvirt(vm, transfer, true) : 0;
+    return wait_until_closed(vm) ? start_in_libvirt(vm, transfer, RAM_MAPPED)
+                                 : 0;
 }
 
 void kmr_ctl_transfer_back_resume(struct kmr_ctl_transfer *transfer,
