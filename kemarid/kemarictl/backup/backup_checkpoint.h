@@ -14,7 +14,7 @@
 /* Returns a new checkpoint's XML as a scratch value, or NULL if impossible. */
 const char *kmr_ctl_backup_checkpoint_new(const struct kmr_ctl_domain *domain);
 
-/* Returns that of the optional backup `path`, or NULL without its bitmaps. */
+/* Returns the checkpoint of the optional backup `path`, or NULL if lost. */
 xmlDoc *kmr_ctl_backup_checkpoint_redefine(const char *vm, const char *path);
 
 /* Returns the name of the optional `checkpoint` if it has the disk, or NULL. */

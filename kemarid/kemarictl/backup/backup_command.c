@@ -51,34 +51,35 @@ static bool changes_label(const struct kmr_ctl_args *args)
     return has(args, "--unlabel") || has(args, "--from");
 }
 
-/* The first of these that is given excludes all options but its companions. */
-static const struct {
-    const char *option, *companions[3];
-} modes[] = {
-    { "--list", { NULL } },
-    { "--run", { "--from" } },
-    { "--unlabel", { "--dry-run" } },
-    { "--from", { "--label", "--dry-run" } },
-};
+/* The first of `allowed` excludes all options but the rest, and --output-as. */
+static kmr_err allow_only(const struct kmr_ctl_args *args,
+                          const char *const *allowed)
+{
+    for (int i = 0; args->options[i]; i++) {
+        g_autofree char *name =
+            g_strndup(args->options[i], strcspn(args->options[i], "="));
+
+        if (!g_strv_contains(allowed, name) &&
+            !g_str_equal(name, "--output-as")) {
+            return kmr_ctl_fail(-EINVAL, "%s and %s exclude each other",
+                                allowed[0], name);
+        }
+    }
+    return 0;
+}
 
 static kmr_err check_options(const struct kmr_ctl_args *args)
 {
     const char *label = kmr_ctl_command_value(args, "--label");
-    size_t mode = 0;
 
-    while (mode < G_N_ELEMENTS(modes) && !has(args, modes[mode].option)) {
-        mode++;
-    }
-    for (int i = 0; mode < G_N_ELEMENTS(modes) && args->options[i]; i++) {
-        g_autofree char *name =
-            g_strndup(args->options[i], strcspn(args->options[i], "="));
-
-        if (!g_strv_contains(KMR_ARGV(modes[mode].option, "--output-as"),
-                             name) &&
-            !g_strv_contains(modes[mode].companions, name)) {
-            return kmr_ctl_fail(-EINVAL, "%s and %s exclude each other",
-                                modes[mode].option, name);
-        }
+    if (has(args, "--list")) {
+        TRY(allow_only(args, KMR_ARGV("--list")));
+    } else if (has(args, "--run")) {
+        TRY(allow_only(args, KMR_ARGV("--run", "--from")));
+    } else if (has(args, "--unlabel")) {
+        TRY(allow_only(args, KMR_ARGV("--unlabel", "--dry-run")));
+    } else if (has(args, "--from")) {
+        TRY(allow_only(args, KMR_ARGV("--from", "--label", "--dry-run")));
     }
     if (has(args, "--from") && !label && !has(args, "--run")) {
         return kmr_ctl_fail(-EINVAL, "--from needs --label or --run");
@@ -93,7 +94,7 @@ static bool is_at_other_site(const struct kmr_ctl_vm *vm)
     return vm->has_site && !kmr_ctl_site_record_is_primary(&vm->site);
 }
 
-/* A VM that is between two hosts is selected too, so that a node reports it. */
+/* --all also selects a VM that should run but does not, to report that. */
 static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
                     const struct kmr_ctl_vm *vm)
 {
@@ -259,7 +260,7 @@ static const char *other_node(const char *name)
 {
     KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
 
-    /* In each of these cases, the operation says what to do. */
+    /* If kemarid does not answer, the local operation reports that. */
     if (QUIETLY(kmr_ctl_vm_refresh(&vm)) != 0 || vm.runs_here) {
         return NULL;
     }

@@ -21,7 +21,7 @@
 #include "kemarictl/vm/task.h"
 
 #define DIRECTORY "/tmp"
-#define SIZE "size=1g" /* The guests need the memory. */
+#define TMPFS_SIZE "size=1g" /* The running guests need the host's memory. */
 #define SOCKET_FD 3
 #define MOUNT_TIMEOUT_MS 60000u
 #define POLL_MS 20u
@@ -65,24 +65,25 @@ static void detach(G_GNUC_UNUSED void *data)
     prctl(PR_SET_PDEATHSIG, (long)SIGKILL);
 }
 
-/* Starts `argv`, with the optional `socket` as its SOCKET_FD. */
+/* Starts `argv` in DIRECTORY. Its SOCKET_FD is `socket`, unless that is -1. */
 static kmr_err spawn(const char *const *argv, int socket, GPid *ret_pid)
 {
     g_autoptr(GError) error = NULL;
+    GSpawnFlags flags = G_SPAWN_SEARCH_PATH | G_SPAWN_DO_NOT_REAP_CHILD |
+                        G_SPAWN_CHILD_INHERITS_STDIN;
+    size_t fd_count = socket >= 0 ? 1 : 0;
+    const int child_fd = SOCKET_FD;
 
-    return g_spawn_async_with_pipes_and_fds(DIRECTORY, argv, NULL,
-                                            G_SPAWN_SEARCH_PATH |
-                                                G_SPAWN_DO_NOT_REAP_CHILD |
-                                                G_SPAWN_CHILD_INHERITS_STDIN,
-                                            detach, NULL, -1, -1, -1, &socket,
-                                            (const int[]){ SOCKET_FD },
-                                            socket >= 0, ret_pid, NULL, NULL,
-                                            NULL, &error)
-               ? 0
-               : kmr_ctl_fail(-EIO, "%s", error->message);
+    if (!g_spawn_async_with_pipes_and_fds(DIRECTORY, argv, NULL, flags, detach,
+                                          NULL, -1, -1, -1, &socket, &child_fd,
+                                          fd_count, ret_pid, NULL, NULL, NULL,
+                                          &error)) {
+        return kmr_ctl_fail(-EIO, "%s", error->message);
+    }
+    return 0;
 }
 
-/* Both servers die with this process. */
+/* A link leads into nbdfuse's mount. Both servers die with this process. */
 static kmr_err show_disk(const struct disk *disk)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = MOUNT_TIMEOUT_MS,
@@ -110,7 +111,7 @@ static kmr_err show_disk(const struct disk *disk)
     return kmr_ctl_fail(-EIO, "nbdfuse cannot export %s", disk->chain->name);
 }
 
-static kmr_err run(const char *command, int *ret_status)
+static kmr_err run_confined(const char *command, int *ret_status)
 {
     g_autofree char *id =
         g_strdup_printf("%d", KMR_CTL_SANDBOX_FIRST_ID + getpid());
@@ -145,11 +146,12 @@ kmr_err kmr_ctl_backup_export(const char *store, const char *name,
     TRY(open_disks(kmr_ctl_text("%s/%s", store, name), &disks));
     if (unshare(CLONE_NEWNS) != 0 ||
         mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0 ||
-        mount("tmpfs", DIRECTORY, "tmpfs", MS_NOSUID | MS_NODEV, SIZE) != 0) {
+        mount("tmpfs", DIRECTORY, "tmpfs", MS_NOSUID | MS_NODEV, TMPFS_SIZE) !=
+            0) {
         return kmr_ctl_error_file("mount a private", DIRECTORY, -errno);
     }
     KMR_INFO_EACH(disk, disks) {
         TRY(show_disk(disk));
     }
-    return run(command, ret_status);
+    return run_confined(command, ret_status);
 }

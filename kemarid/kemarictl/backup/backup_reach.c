@@ -37,7 +37,7 @@ static const char **list_other_nodes(const struct kmr_ctl_vm *vm)
     return nodes;
 }
 
-/* No NFS client can have cached the absence of a random name. */
+/* The token has a random name, whose absence no NFS client can have cached. */
 static kmr_err show_token(const char **nodes, const char *directory,
                           struct token_answer ***ret_answers)
 {
@@ -56,7 +56,7 @@ static kmr_err show_token(const char **nodes, const char *directory,
     return 0;
 }
 
-/* A timer that has worked before must not stop making backups. */
+/* The timer runs --all, and must not stop making backups once it has begun. */
 static bool continues_timer(const struct kmr_ctl_args *args, const char *store)
 {
     g_autofree char *newest = kmr_ctl_backup_store_newest(store);

@@ -34,7 +34,6 @@
     "devices/interface/virtualport/parameters/@interfaceid"
 
 struct recovery {
-    const char *vm;     /* the ID of the name in --as, or NULL */
     const char *backup; /* its directory */
     struct kmr_ctl_definition *definition;
     struct kmr_ctl_provision provision;
@@ -107,7 +106,7 @@ static kmr_err build_definition(struct kmr_ctl_operation *op)
         xmlNodeAddContent(kmr_xml_child(root, "name"), BAD_CAST name);
     }
     kmr_ctl_genid_replace(domain);
-    if (recovery->vm) {
+    if (kmr_ctl_command_value(op->args, "--as")) {
         make_copy(&op->plan, root,
                   kmr_ctl_command_flag(op->args, "--new-macs"));
     }
@@ -188,16 +187,12 @@ static kmr_err plan_images(struct kmr_ctl_operation *op)
 static kmr_err parse(struct kmr_ctl_operation *op)
 {
     const char *name = kmr_ctl_command_value(op->args, "--as");
-    struct recovery *recovery = op->state;
 
-    if (!name) {
-        if (kmr_ctl_command_flag(op->args, "--new-macs")) {
-            return kmr_ctl_fail(-EINVAL, "--new-macs needs --as");
-        }
-        return 0;
+    if (name) {
+        op->vm.name = kmr_ctl_keep(kmr_vm_id(name), g_free);
+    } else if (kmr_ctl_command_flag(op->args, "--new-macs")) {
+        return kmr_ctl_fail(-EINVAL, "--new-macs needs --as");
     }
-    recovery->vm = kmr_ctl_keep(kmr_vm_id(name), g_free);
-    op->vm.name = recovery->vm;
     return 0;
 }
 

@@ -135,7 +135,7 @@ static kmr_err choose_backup(const struct kmr_ctl_operation *op)
                                            &restore->name);
     }
     kmr_ctl_backup_store_watch(restore->store);
-    /* The last undo point is still that of the restore before that one. */
+    /* If the interrupted restore made no undo point, the last is too old. */
     if (op->resuming && !restore->earlier &&
         !vm->unfinished.operands.undoes[0]) {
         return kmr_ctl_error_prefix(kmr_ctl_operation_refuse(op),
@@ -144,8 +144,8 @@ static kmr_err choose_backup(const struct kmr_ctl_operation *op)
     return kmr_ctl_undo_point_last(vm, restore->store, &restore->name);
 }
 
-/* Adds the host to `err` that alone has the last backup, if it is another. */
-static kmr_err locate(const struct kmr_ctl_vm *vm, int err)
+/* If only another host has the last backup, adds its name to the error. */
+static kmr_err add_host_hint(const struct kmr_ctl_vm *vm, int err)
 {
     auto last = kmr_ctl_last_backup_made(vm->cluster.config, vm->name);
 
@@ -234,7 +234,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         return kmr_ctl_operation_refuse(op);
     }
     TRY(kmr_ctl_restore_replicas_check_writer(vm));
-    TRY(locate(vm, choose_backup(op)));
+    TRY(add_host_hint(vm, choose_backup(op)));
     TRY(kmr_ctl_restore_plan(op, restore));
     TRY(plan_doubts(op, is_named));
     TRY(plan_boot(op));
@@ -247,7 +247,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
 
 /*
  * Says how to go back, before a disk changes. An undo leaves the last undo
- * point as it is, so that to repeat it is not to undo it.
+ * point as it is, or a second --undo would revert the first.
  */
 static kmr_err announce_undo(xmlNode *config, struct kmr_ctl_operation *op)
 {

@@ -57,7 +57,7 @@ struct kmr_ctl_replica kmr_ctl_restore_plan_own_replica(
     const struct kmr_ctl_replica *found = kmr_ctl_vm_replica(vm, vm->node);
     struct kmr_ctl_replica own = found ? *found : (struct kmr_ctl_replica){};
 
-    /* Its changes are that attempt's, and lose nothing that the others have. */
+    /* An attempt that was interrupted here has kept all that it has changed. */
     own.intact |= kmr_ctl_restore_plan_is_kept(vm, restore) && !own.unusable &&
                   g_str_equal(vm->resource.restoring, vm->node);
     return own;
@@ -70,8 +70,8 @@ struct kmr_ctl_replica kmr_ctl_restore_plan_own_replica(
 bool kmr_ctl_restore_plan_can_roll_back(const struct kmr_ctl_vm *vm,
                                         const struct kmr_ctl_restore *restore)
 {
-    bool good = !vm->definition->domain->replicated ||
-                (restore->own.current && restore->own.intact);
+    bool is_newest = !vm->definition->domain->replicated ||
+                     (restore->own.current && restore->own.intact);
 
     KMR_INFO_EACH(image, restore->images) {
         if (!kmr_ctl_restore_image_is_usable(image)) {
@@ -79,9 +79,9 @@ bool kmr_ctl_restore_plan_can_roll_back(const struct kmr_ctl_vm *vm,
         }
     }
     if (kmr_ctl_restore_plan_is_kept(vm, restore)) {
-        return good || g_str_equal(vm->resource.restoring, vm->node);
+        return is_newest || g_str_equal(vm->resource.restoring, vm->node);
     }
-    return good && !vm->resource.restoring[0] &&
+    return is_newest && !vm->resource.restoring[0] &&
            vm->pair->verify.lost_bytes == 0 &&
            access(restore->store, W_OK) == 0;
 }
@@ -211,8 +211,8 @@ static kmr_err plan_images(struct kmr_ctl_operation *op,
 
 /*
  * A rollback verifies what it writes, once it knows that. But its undo point
- * builds on all of the backup. So this is enough only for a recent one, on
- * whose day the chain was verified. A preview is the way to check any backup.
+ * builds on all of the backup, so that must be recent: its chain was verified
+ * on the day it was made. A preview always verifies all of it.
  */
 static bool may_verify_later(const struct kmr_ctl_operation *op,
                              const struct kmr_ctl_restore *restore)
@@ -234,7 +234,7 @@ kmr_err kmr_ctl_restore_plan_verify(struct kmr_ctl_restore *restore)
     return 0;
 }
 
-/* If all must be read anyway, the guest should still run meanwhile. */
+/* Without digests, all must be read, which is best done before the stop. */
 static bool has_digests(const struct kmr_ctl_restore *restore,
                         const char *backup)
 {
@@ -261,13 +261,13 @@ kmr_err kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
     TRY(kmr_ctl_restore_plan_check_no_state(vm->name));
     TRY(kmr_ctl_restore_replicas_check_node(vm));
     TRY(kmr_ctl_restore_replicas_judge(vm, &restore->own, &restore->losses));
-    restore->is_verified = !may_verify_later(op, restore);
-    TRY(kmr_ctl_backup_label_verify(restore->store, restore->name,
-                                    !restore->is_verified));
+    bool quick = may_verify_later(op, restore);
+
+    TRY(kmr_ctl_backup_label_verify(restore->store, restore->name, quick));
+    restore->is_verified = !quick;
     TRY(kmr_ctl_backup_store_domain(backup, &restore->saved));
     kmr_ctl_plan_note(&op->plan, "  the backup %s is %s", restore->name,
-                      restore->is_verified ? "intact"
-                                           : "verified before a disk changes");
+                      quick ? "verified before a disk changes" : "intact");
     KMR_CTL_PLAN(&op->plan, KMR_CTL_STOP, .vm = vm->name);
     TRY(plan_images(op, restore, backup));
     /* Other disks would either stay partly written, or not be undone. */
@@ -277,8 +277,7 @@ kmr_err kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
         return kmr_ctl_operation_refuse(op);
     }
     restore->rolls_back &= kmr_ctl_restore_plan_can_roll_back(vm, restore);
-    if (!restore->is_verified &&
-        (!restore->rolls_back || !has_digests(restore, backup))) {
+    if (quick && !(restore->rolls_back && has_digests(restore, backup))) {
         TRY(kmr_ctl_restore_plan_verify(restore));
     }
     KMR_INFO_EACH(loss, restore->losses) {

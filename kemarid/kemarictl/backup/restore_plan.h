@@ -2,7 +2,10 @@
 #ifndef KMR_KEMARICTL_BACKUP_RESTORE_PLAN_H
 #define KMR_KEMARICTL_BACKUP_RESTORE_PLAN_H
 
-/* Decides what a restore replaces. The VM needs a definition. */
+/*
+ * Decides what a restore replaces. The VM needs a definition. The "marker" is
+ * the resource's parameter `restoring`, which names the node that restores.
+ */
 
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/run/operation.h"
@@ -28,7 +31,7 @@ struct kmr_ctl_restore {
     /* The steps set these. */
     const char *undo;     /* the undo point that has the old data, or NULL */
     long long generation; /* of the ownership record, when that was made */
-    bool is_barred; /* The marker prevents a boot, so that no longer counts. */
+    bool is_barred; /* The marker is set, so the guest cannot boot any more. */
 };
 
 /* Checks the backup, and declares the effects from the stop to the boot. */
@@ -51,10 +54,7 @@ kmr_err kmr_ctl_restore_plan_check_no_state(const char *vm);
 
 /* The steps ask these three again, once the guest has stopped. */
 
-/*
- * Returns true if an interrupted attempt has kept and may have changed the
- * disks.
- */
+/* Returns true if an interrupted attempt left an undo point and the marker. */
 bool kmr_ctl_restore_plan_is_kept(const struct kmr_ctl_vm *vm,
                                   const struct kmr_ctl_restore *restore);
 

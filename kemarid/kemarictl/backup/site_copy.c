@@ -88,7 +88,8 @@ static const char *outgoing_store(const struct kmr_ctl_site *site)
 }
 
 /* Makes a backup in the outgoing directory, and notes it in the record. */
-static kmr_err copy(struct kmr_ctl_operation *op, bool trust_chain)
+static kmr_err copy(struct kmr_ctl_operation *op,
+                    enum kmr_ctl_backup_check check)
 {
     struct kmr_ctl_site *site = &op->vm.site;
     const char *store = outgoing_store(site);
@@ -98,10 +99,7 @@ static kmr_err copy(struct kmr_ctl_operation *op, bool trust_chain)
     /* A full final copy would prolong the downtime. */
     unsigned chain_max = final ? 2 * CHAIN_MAX : CHAIN_MAX;
 
-    TRY(kmr_ctl_backup_make(op, store, damaged ? 1 : chain_max,
-                            trust_chain ? KMR_CTL_BACKUP_CHECK_NEVER
-                                        : KMR_CTL_BACKUP_CHECK_ALWAYS,
-                            &name));
+    TRY(kmr_ctl_backup_make(op, store, damaged ? 1 : chain_max, check, &name));
     if (damaged) {
         kmr_ctl_root_dir_remove(store, DAMAGED);
     }
@@ -219,7 +217,7 @@ static kmr_err run_sync(struct kmr_ctl_operation *op)
         return 0;
     }
     /* The receiver checks the chain, without the slow link. */
-    TRY(copy(op, true));
+    TRY(copy(op, KMR_CTL_BACKUP_CHECK_NEVER));
     return kmr_ctl_site_record_save(&op->vm.cluster, site, site->role);
 }
 
@@ -330,7 +328,6 @@ KMR_CTL_COMMAND(site_sync) = {
 static kmr_err check_demote(struct kmr_ctl_operation *op)
 {
     const struct kmr_ctl_site *site = &op->vm.site, *peer = op->state;
-    bool held;
 
     TRY(read_peer(op));
     if (is_superseded(op)) {
@@ -348,7 +345,7 @@ static kmr_err check_demote(struct kmr_ctl_operation *op)
             "sync %s",
             site->vm);
     }
-    TRY(kmr_ctl_site_ticket_held(site->ticket, false, &held));
+    TRY(kmr_ctl_site_ticket_check(site->ticket));
     TRY(kmr_ctl_site_disks_check(&op->vm));
     TRY(kmr_ctl_backup_check(op, outgoing_store(site)));
     KMR_CTL_PLAN(
@@ -376,7 +373,7 @@ static kmr_err demote(struct kmr_ctl_operation *op)
     }
     /* While the guest runs, a first copy proves the link and the chain. */
     if (ran) {
-        TRY(copy(op, false));
+        TRY(copy(op, KMR_CTL_BACKUP_CHECK_ALWAYS));
     }
     /* The role bars boots and backups, so the guard must refuse before it. */
     TRY(kmr_ctl_effect_prepare(KMR_CTL_STOPS, vm->name));
@@ -384,7 +381,8 @@ static kmr_err demote(struct kmr_ctl_operation *op)
     TRY(kmr_ctl_site_record_save(&op->vm.cluster, site, KMR_CTL_SITE_DEMOTING));
     TRY(kmr_ctl_vm_stop(vm));
     TRY(kmr_ctl_vm_check_data(vm));
-    TRY(copy(op, ran));
+    TRY(copy(op,
+             ran ? KMR_CTL_BACKUP_CHECK_NEVER : KMR_CTL_BACKUP_CHECK_ALWAYS));
     TRY(kmr_ctl_site_ticket_revoke(site->ticket));
     TRY(kmr_ctl_site_record_save(&op->vm.cluster, site,
                                  KMR_CTL_SITE_SECONDARY));

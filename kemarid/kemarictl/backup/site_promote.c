@@ -92,10 +92,7 @@ static kmr_err choose_data(const struct kmr_ctl_site *site,
 /* The other site's file server may outlive its cluster, so booth is asked. */
 static kmr_err require_peer_idle(const struct kmr_ctl_site *site)
 {
-    bool held = false;
-
-    QUIETLY(kmr_ctl_site_ticket_held(site->ticket, true, &held));
-    if (held) {
+    if (kmr_ctl_site_ticket_is_at_peer(site->ticket)) {
         return kmr_ctl_fail(
             -EBUSY,
             "the other site is up, and holds the ticket; run there: "
@@ -222,9 +219,8 @@ static kmr_err check(struct kmr_ctl_operation *op)
     const char *from = kmr_ctl_command_value(op->args, "--from");
     const struct kmr_ctl_site *site = &op->vm.site;
     struct promotion *promotion = op->state;
-    bool held;
 
-    TRY(kmr_ctl_site_ticket_held(site->ticket, false, &held));
+    TRY(kmr_ctl_site_ticket_check(site->ticket));
     printf("%s: asking the other site\n", site->vm);
     promotion->reachable =
         kmr_ctl_site_record_peer(site, &promotion->peer) == 0;

@@ -59,8 +59,6 @@ static kmr_err require_two_directories(const struct kmr_ctl_site *site)
 static kmr_err require_own_ticket(const xmlNode *config,
                                   const struct kmr_ctl_site *site)
 {
-    bool held;
-
     KMR_INFO_EACH(other, kmr_ctl_site_record_all(config)) {
         if (g_str_equal(other->ticket, site->ticket) &&
             !g_str_equal(other->vm, site->vm)) {
@@ -69,7 +67,7 @@ static kmr_err require_own_ticket(const xmlNode *config,
                 site->ticket, other->vm);
         }
     }
-    return kmr_ctl_site_ticket_held(site->ticket, false, &held);
+    return kmr_ctl_site_ticket_check(site->ticket);
 }
 
 /* With swapped directories, this would be the other site's record. */

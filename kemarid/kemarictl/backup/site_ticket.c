@@ -24,9 +24,9 @@ static kmr_err run(const char *const *argv, char **ret_out)
     return kmr_ctl_program_run(argv, NULL, TOOL_TIMEOUT_MS, ret_out) ? -EIO : 0;
 }
 
-kmr_err kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held)
+/* Gets whether this site, or the one that `option` names, has the ticket. */
+static kmr_err ask_booth(const char *ticket, const char *option, bool *ret_held)
 {
-    const char *option = other ? "-sother" : NULL;
     g_autofree char *name = g_regex_escape_string(ticket, -1);
     const char *pattern =
         kmr_ctl_text("^ticket: %s, leader: ([^, ]+).* \\[manual mode\\]$",
@@ -65,6 +65,20 @@ kmr_err kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held)
     return 0;
 }
 
+kmr_err kmr_ctl_site_ticket_check(const char *ticket)
+{
+    bool held;
+
+    return ask_booth(ticket, NULL, &held);
+}
+
+bool kmr_ctl_site_ticket_is_at_peer(const char *ticket)
+{
+    bool held = false;
+
+    return QUIETLY(ask_booth(ticket, "-sother", &held)) == 0 && held;
+}
+
 /* The client's exit status does not tell whether the CIB has the result. */
 static kmr_err change(const char *const *argv, const char *ticket, bool granted)
 {
@@ -100,7 +114,7 @@ kmr_err kmr_ctl_site_ticket_revoke(const char *ticket)
 {
     bool held = false;
 
-    TRY(kmr_ctl_site_ticket_held(ticket, false, &held));
+    TRY(ask_booth(ticket, NULL, &held));
     /* booth would pass the request to the other site, and stop the VM there. */
     return held ? change(KMR_ARGV("booth", "revoke", ticket), ticket, false)
                 : 0;

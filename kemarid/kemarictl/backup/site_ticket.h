@@ -11,12 +11,11 @@
 
 #include "kemarictl/util/error.h"
 
-/*
- * Asks the booth of this site, or of the `other` one, whether it holds the
- * ticket. Fails if it does not answer in 10 s, or has no such manual ticket.
- */
-kmr_err kmr_ctl_site_ticket_held(const char *ticket, bool other,
-                                 bool *ret_held);
+/* Fails if booth does not answer in 10 s, or has no such manual ticket. */
+kmr_err kmr_ctl_site_ticket_check(const char *ticket);
+
+/* Returns true if the other site's booth answers, and holds the ticket. */
+bool kmr_ctl_site_ticket_is_at_peer(const char *ticket);
 
 /* Grants the ticket to this site, even if the other site holds it. */
 kmr_err kmr_ctl_site_ticket_grant(const char *ticket);
