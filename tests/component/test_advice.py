@@ -220,6 +220,14 @@ def test_no_loss_is_advised_beside_an_intact_replica(cluster):
         "set disks=replicated; node1 has an intact replica"
 
 
+def test_each_intact_replica_may_be_booted(cluster):
+    choice = "on node2: kemarictl force-boot vm0"
+    cluster(pair(**DOWN, **waits("choice"), **replicas(
+        "node1", "node2", node1={"intact": True},
+        node2={"intact": True, "choices": [f"to boot it, {choice}"]})))
+    assert choice in all_texts()
+
+
 def test_start_is_not_advised_if_the_guard_refuses(cluster):
     disabled = "<nvpair id='r' name='target-role' value='Stopped'/>"
     stopped = pair(**DOWN, **replicas("node1"))

@@ -104,6 +104,16 @@ def test_vm_that_is_enabled_during_the_check_stays(cluster, words):
         assert leftover not in CIB.read_text()
 
 
+def test_refused_deletion_keeps_the_ban_of_an_earlier_one(cluster):
+    cluster.reset("stopped")
+    run("/usr/sbin/cibadmin", "--create", "--scope=constraints", "--xml-text",
+        "<rsc_location id='kemari-delete-vm0' rsc='vm0-clone' node='node1' "
+        "score='-INFINITY'/>")
+    before_task(cluster, lambda: enable("vm0"))
+    kemarictl("undefine", "vm0", *DELETE, status=1)
+    assert "kemari-delete-vm0" in CIB.read_text()
+
+
 def test_vm_that_is_enabled_during_the_deletion_does_not_boot(cluster):
     cluster.reset("stopped")
     on_task = cluster.kemarid.on_task

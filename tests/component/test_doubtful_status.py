@@ -128,6 +128,14 @@ def test_one_of_four_nodes_is_off(pacemaker, fake_command, policy, reserved,
     assert critical_nodes() == expected
 
 
+def test_unknown_quorum_policy_is_not_called_fatal(fake_command):
+    fake_command("corosync-quorumtool", f"echo 'Quorum: 3\n{VOTES}'")
+    fake_command("cibadmin", EMPTY_CIB)
+    fake_command("crm_mon", "exit 1")
+    set_status(reserved=True)
+    assert not overview()["pairs"][0]["critical_nodes"]
+
+
 def test_unsafe_sbd_timeout_is_a_warning(cib):
     set_status()
     cib()

@@ -73,3 +73,13 @@ def test_overlay_with_a_relative_name_is_found():
         TOP / "images/template")
     error, = task("survey", vm="vm0")["errors"]
     assert error.endswith(f"is used by the overlay {TOP}/images/template")
+
+
+def test_overlay_behind_a_link_of_another_user_is_found():
+    run("qemu-img", "create", "-f", "qcow2", "-b", TOP / "images/disk",
+        "-F", "raw", TOP / "template")
+    link = TOP / "images/template"
+    link.symlink_to(TOP / "template")
+    os.lchown(link, 1, 1)
+    error, = task("survey", vm="vm0")["errors"]
+    assert error.endswith(f"is used by the overlay {link}")

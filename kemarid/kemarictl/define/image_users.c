@@ -33,12 +33,26 @@ struct search {
     const char **obstacles;
 };
 
+/* A file that cannot be read may be an overlay, unless `err` rules that out. */
+static void note_failure(struct search *search, const char *path, int err)
+{
+    bool has_no_data =
+        err == -ENOENT || err == -ENOTDIR || err == -ELOOP || err == -ENOMEDIUM;
+
+    if (!has_no_data && err != -EBADMSG) {
+        kmr_ctl_obstacles_add(&search->obstacles,
+                              "cannot tell whether %s is an overlay: %s", path,
+                              strerror(-err));
+    }
+}
+
 /* Returns what is equal for all names of an image, or NULL for other files. */
-static const char *identity(const char *path)
+static const char *identity(struct search *search, const char *path)
 {
     struct stat status;
 
     if (stat(path, &status) != 0) {
+        note_failure(search, path, -errno);
         return NULL;
     }
     if (S_ISREG(status.st_mode)) {
@@ -54,13 +68,13 @@ static const char *identity(const char *path)
 static const char *backing_of(struct search *search, const char *path)
 {
     g_autofree char *directory = g_path_get_dirname(path);
-    struct kmr_qcow2 header;
-    int err = kmr_image_qcow2_header(path, &header);
+    /* Whoever owns a link, the overlay behind it needs its base. */
+    g_autofree char *target = realpath(path, NULL);
+    struct kmr_qcow2 header = {};
+    int err = target ? kmr_image_qcow2_header(target, &header) : -errno;
 
-    if (err == -ETIMEDOUT || err == -EIO) {
-        kmr_ctl_obstacles_add(&search->obstacles,
-                              "cannot tell whether %s is an overlay: %s", path,
-                              strerror(-err));
+    if (err) {
+        note_failure(search, path, err);
     }
     if (err || !header.backing[0]) {
         return NULL;
@@ -82,7 +96,7 @@ static void search_chain(struct search *search, const char *path,
                          const char *user)
 {
     while (path) {
-        const char *id = identity(path);
+        const char *id = identity(search, path);
 
         if (!id) {
             return;
@@ -175,7 +189,7 @@ static bool has_entry(const char *directory, const char *name)
 /* Notes an image of the VM, and checks for a backup or a process using it. */
 static void add_image(struct search *search, const char *path)
 {
-    const char *id = identity(path);
+    const char *id = identity(search, path);
     g_autofree char *parent = g_path_get_dirname(path);
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image image;

@@ -270,6 +270,21 @@ static kmr_err drop_definition(xmlNode *config, const char *vm)
     return kmr_ctl_definition_remove(config, vm);
 }
 
+static const char *describe_disks(const struct kmr_ctl_operation *op)
+{
+    const struct removal *removal = op->state;
+
+    if (!kmr_ctl_command_flag(op->args, REMOVE_STORAGE)) {
+        return "Its disks are kept.";
+    }
+    KMR_INFO_EACH(host, removal->storage) {
+        if (kmr_info_count(host->kept) > 0) {
+            return "Some of its disks are kept, and its other images deleted.";
+        }
+    }
+    return "Its images are deleted.";
+}
+
 static kmr_err run(struct kmr_ctl_operation *op)
 {
     const struct removal *removal = op->state;
@@ -280,10 +295,7 @@ static kmr_err run(struct kmr_ctl_operation *op)
         TRY(remove_vm(op));
     }
     TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, drop_definition, vm));
-    printf("%s is no longer defined. %s\n", vm,
-           kmr_ctl_command_flag(op->args, REMOVE_STORAGE)
-               ? "Its images are deleted."
-               : "Its disks are kept.");
+    printf("%s is no longer defined. %s\n", vm, describe_disks(op));
     if (removal->why_records_stay) {
         printf("Its records stay on the nodes: %s. To remove them later, run: "
                "kemarictl undefine %s\n",

@@ -188,11 +188,13 @@ pid_t kmr_ctl_sandbox_start(const char *const *argv, const int *fds, int count)
 int kmr_ctl_sandbox_wait(pid_t pid, uint32_t timeout_ms)
 {
     KMR_CTL_FD_AUTO int fd = (int)syscall(SYS_pidfd_open, pid, 0u);
+    int err = fd < 0 ? -errno : -ETIMEDOUT;
     struct pollfd end = { .fd = fd, .events = POLLIN };
-    bool ended = TEMP_FAILURE_RETRY(poll(&end, 1, (int)timeout_ms)) > 0;
+    bool ended =
+        fd >= 0 && TEMP_FAILURE_RETRY(poll(&end, 1, (int)timeout_ms)) > 0;
     int status;
 
     kill(pid, SIGKILL);
     status = exit_status(pid);
-    return ended ? status : -ETIMEDOUT;
+    return ended ? status : err;
 }

@@ -26,7 +26,7 @@
 /* swtpm's user owns the directory, so its symbolic links are not followed. */
 static kmr_err read_file(const char *path, GBytes **ret_state)
 {
-    g_autofree char *data = g_malloc(STATE_MAX_BYTES);
+    g_autofree char *data = g_malloc(STATE_MAX_BYTES + 1);
     KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
 
     if (fd == -ENOENT) {
@@ -36,10 +36,10 @@ static kmr_err read_file(const char *path, GBytes **ret_state)
     if (fd < 0) {
         return kmr_ctl_error_file("read", path, fd);
     }
-    ssize_t len = read(fd, data, STATE_MAX_BYTES);
+    ssize_t len = read(fd, data, STATE_MAX_BYTES + 1);
 
-    if (len < 0) {
-        return kmr_ctl_error_file("read", path, -errno);
+    if (len < 0 || len > STATE_MAX_BYTES) {
+        return kmr_ctl_error_file("read", path, len < 0 ? -errno : -EFBIG);
     }
     *ret_state = g_bytes_new(data, (size_t)len);
     return 0;

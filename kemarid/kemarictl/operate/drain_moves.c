@@ -170,17 +170,19 @@ kmr_err kmr_ctl_drain_move_vms(struct kmr_ctl_operation *op)
         QUIETLY(kmr_ctl_cluster_load(cluster, KMR_CTL_CLUSTER_STATUS));
         /* Only a quorate, settled status proves that no VM needs the node. */
         bool is_certain = cluster->status->quorate;
+        bool is_moving = false; /* `moves` may also have an undefined VM. */
 
         KMR_INFO_EACH(pair, cluster->status->pairs) {
             if (kmr_ctl_pair_status_is_copying(pair)) {
                 kmr_ctl_wait_restart(&wait);
             }
             TRY(follow(op, pair, moves, &wait));
+            is_moving |= g_hash_table_contains(moves, pair->name);
             is_certain &= !kmr_ctl_drain_is_unsettled(pair);
         }
         show_copy(cluster->status, moves);
         keep_moving(op);
-        if (is_certain && g_hash_table_size(moves) == 0) {
+        if (is_certain && !is_moving) {
             return 0;
         }
     }

@@ -29,6 +29,7 @@ static struct gate {
     struct kmr_ctl_operation *op;
     const struct kmr_ctl_plan *plan; /* the approved one */
     const char *banned; /* the VM that has the constraint BAN_ID, or NULL */
+    bool found_ban;     /* It was there before the last change of it. */
     bool has_begun;     /* The whole plan has passed its last review. */
     bool is_undoing;
 } gate;
@@ -44,8 +45,10 @@ static kmr_err set_ban(xmlNode *config, const char *vm, enum ban ban)
         kmr_xml_find(kmr_ctl_vm_resource_primitive(config, vm),
                      "ancestor-or-self::*[parent::resources]");
     xmlNode *constraints = kmr_xml_child(config, "constraints");
+    xmlNode *former = kmr_xml_findf(constraints, "*[@id='" BAN_ID "']", vm);
 
-    kmr_xml_drop(kmr_xml_findf(constraints, "*[@id='" BAN_ID "']", vm));
+    gate.found_ban = former != NULL;
+    kmr_xml_drop(former);
     if (ban == IMPOSE && resource) {
         kmr_ctl_cib_put(constraints,
                         "<rsc_location id='" BAN_ID "' rsc='%s'>"
@@ -75,7 +78,8 @@ static kmr_err review_under_ban(const struct kmr_ctl_plan *step, const char *vm)
     TRY(commit_ban(vm, IMPOSE));
     int err = kmr_ctl_approval_review(gate.op, step);
 
-    if (err) {
+    /* An earlier ban stays, because some of the images may be gone. */
+    if (err && !gate.found_ban) {
         QUIETLY(commit_ban(vm, LIFT));
     }
     return err;

@@ -272,9 +272,11 @@ static kmr_err records_run(const struct records_request *request,
     if (strcmp(request->op, "unused") == 0) {
         return check_unused_here(request->vm, reply);
     }
-    /* This is "check". */
-    return send_undefine(request->vm, "--dry-run",
-                         kmr_ctl_text("copy=%s", request->to), reply);
+    if (strcmp(request->op, "check") == 0) {
+        return send_undefine(request->vm, "--dry-run",
+                             kmr_ctl_text("copy=%s", request->to), reply);
+    }
+    return kmr_ctl_fail(-EINVAL, "unknown step '%s'", request->op);
 }
 
 /* ---- All nodes ---- */
