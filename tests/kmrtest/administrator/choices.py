@@ -110,9 +110,12 @@ class Chooser:
 
     def advised(self):
         world = self.session.world
+        # The session follows one guest, so the other VMs must stay stopped.
+        others = self.session.neighbors.names.keys() - {world.vm}
         for steps, probability in ((self.session.advice, FOLLOW_OUTPUT),
                                    (advice.in_status(world), FOLLOW_STATUS)):
-            steps = [step for step in steps if step.node in world.nodes]
+            steps = [step for step in steps if step.node in world.nodes
+                     and not (step.name == "start" and others & {*step.words})]
             if steps and self.chance(probability):
                 self.session.tally.advised += 1
                 return self.random.choice(steps)
