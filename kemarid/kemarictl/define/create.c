@@ -245,6 +245,7 @@ kmr_err kmr_ctl_create_check(struct kmr_ctl_operation *op,
     }
     KMR_CTL_PLAN(&op->plan, KMR_CTL_BOOT, .vm = vm->name,
                  .node = op->record.kind != NOT_RECORDED ? new->origin : NULL,
+                 .origin = is_origin_here(op, new) ? NULL : new->origin,
                  .text = vm->primary[0] ? NULL : "The guest then boots.");
     return 0;
 }

@@ -171,6 +171,19 @@ const char **kmr_ctl_boot_hosts_with_data(const struct kmr_info_status *status,
     return nodes;
 }
 
+/* kemarid's verdicts are for a boot only while the guest is off. */
+static void mark_read_only_faults(struct kmr_ctl_boot *boot,
+                                  const struct kmr_info_pair *pair)
+{
+    KMR_INFO_EACH(host, boot->hosts) {
+        auto fault = KMR_INFO_FIND(pair->read_only_faults, node, host->node);
+
+        if (fault && !host->obstacle && !*pair->primary.node) {
+            host->obstacle = fault->text;
+        }
+    }
+}
+
 /* Returns the only node on which the guest can boot, or NULL. */
 static const char *only_node(const struct kmr_ctl_effect *effect,
                              const struct kmr_info_pair *pair)
@@ -201,6 +214,12 @@ static void add_host(struct kmr_ctl_boot *boot,
                      struct kmr_ctl_boot_source source, const char *node)
 {
     const char *obstacle = find_source_obstacle(source, node);
+
+    if (obstacle && boot->effect->node) {
+        obstacle = kmr_ctl_text("%s; to boot its images anyway, run this "
+                                "command on %s",
+                                obstacle, node);
+    }
     struct kmr_ctl_boot_host host = {
         .node = node,
         .obstacle = obstacle ? obstacle : find_node_obstacle(cluster, node),
@@ -217,7 +236,7 @@ static void add_hosts(struct kmr_ctl_boot *boot,
     const char *only = only_node(boot->effect, pair);
     auto source = kmr_ctl_boot_source_find(evidence, boot->effect);
 
-    boot->needs_choice = source.needs_choice;
+    boot->needs_choice = source.needs_choice && !boot->effect->node;
     if (only) {
         add_host(boot, evidence->cluster, source, only);
         return;
@@ -225,6 +244,7 @@ static void add_hosts(struct kmr_ctl_boot *boot,
     KMR_INFO_EACH(node, kmr_ctl_nodes_hosts(evidence->cluster->config, vm)) {
         add_host(boot, evidence->cluster, source, node);
     }
+    mark_read_only_faults(boot, pair);
 }
 
 /* ---- All of it ---- */

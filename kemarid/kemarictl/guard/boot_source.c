@@ -68,10 +68,14 @@ struct candidate {
     const char *xml;
     const char *origin; /* or NULL */
     bool is_defined_now;
+    const char **current; /* The record of an earlier VM names these hosts. */
     struct inspect_answer **answers; /* of the online hosts */
 };
 
-/* Returns what kemarid on the host `own` would say, if it had no record. */
+/*
+ * Returns what kemarid on the host `own` would say, if no record described the
+ * data. One without a version, as from force-boot, still stands for the origin.
+ */
 static enum kmr_blocker ask_core(const struct kmr_ctl_cluster *cluster,
                                  const struct candidate *vm,
                                  const struct inspect_answer *own)
@@ -82,6 +86,8 @@ static enum kmr_blocker ask_core(const struct kmr_ctl_cluster *cluster,
     kmr_text_set(pair->node, KMR_NODE_MAX, own->node);
     kmr_text_set(pair->disks.origin, KMR_NODE_MAX, vm->origin);
     pair->disks.replica = kmr_replica_from_json(own->reply.replica);
+    pair->consensus.record.replicated =
+        kmr_info_contains(vm->current, own->node);
     pair->consensus.online = (unsigned)kmr_info_count(cluster->status->nodes);
     pair->consensus.nodes = (unsigned)kmr_info_count(cluster->status->members);
     KMR_INFO_EACH(answer, vm->answers) {
@@ -197,11 +203,11 @@ struct kmr_ctl_boot_source kmr_ctl_boot_source_find(
 {
     const struct kmr_ctl_cluster *cluster = evidence->cluster;
     auto pair = kmr_ctl_evidence_pair(evidence, effect->vm);
-    bool has_record = kmr_info_count(pair->replicated_disks.current) > 0;
+    struct candidate vm = { .current = pair->replicated_disks.current };
+    bool has_record = kmr_info_count(vm.current) > 0;
     struct kmr_ctl_boot_source source = {};
-    struct candidate vm = {};
 
-    if (effect->node) {
+    if (effect->node && !effect->origin) {
         return source;
     }
     if (has_record &&
@@ -221,15 +227,19 @@ struct kmr_ctl_boot_source kmr_ctl_boot_source_find(
         source.blocked = assume_first_boot(pair, hosts, vm.origin);
         return source;
     }
-    QUIETLY(KMR_CTL_CALL_EACH(inspect, hosts, &request, &vm.answers));
-    if (!has_record) {
-        return compare_replicas(cluster, &vm);
+    /* The plan has yet to give the hosts their empty images and bases. */
+    if (effect->node) {
+        hosts = NULL;
+        KMR_CTL_APPEND(hosts, effect->node);
+        vm.is_defined_now = false;
     }
+    QUIETLY(KMR_CTL_CALL_EACH(inspect, hosts, &request, &vm.answers));
     /* A record outlives its resource, so it may be that of an earlier VM. */
     KMR_INFO_EACH(answer, vm.answers) {
-        if (answer->reply.has_run) {
+        if (has_record && answer->reply.has_run) {
             source.pair = pair;
+            return source;
         }
     }
-    return source;
+    return compare_replicas(cluster, &vm);
 }

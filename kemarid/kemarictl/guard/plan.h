@@ -22,10 +22,12 @@
  *            cannot affect where any resource runs, as with a marker. Kemari's
  *            own records in the CIB's templates need no effect.
  * DEFINE     vm, xml, [replaces]
- * BOOT       vm, [node, replaces, live]: A VM without a resource gets one.
- *            `node` says that the plan puts the VM's data there, or that it
- *            runs there `live`. Otherwise the data must be current somewhere.
- *            A new VM with shared disks has no `node`.
+ * BOOT       vm, [node, origin, replaces, live]: A VM without a resource gets
+ *            one. `node` says that the plan puts the VM's data there, or that
+ *            it runs there `live`. Otherwise the data must be current
+ *            somewhere. A new VM with shared disks has no `node`. `origin`
+ *            repeats `node` if the history of that replica still counts,
+ *            because only a command on that node can override it.
  * STOP, KILL, RESET, RESTART  vm
  * MOVE       vm, [asked]
  * DRAIN      node
@@ -50,7 +52,7 @@ struct kmr_ctl_effect {
     const char *vm, *node, *path;
     const char *text;   /* its line in the preview, in place of the usual one */
     const char *xml;    /* the domain */
-    const char *origin; /* of a DEFINE with replicated disks */
+    const char *origin; /* only with replicated disks */
 
     /* Makes the whole change in a copy of <configuration>, and nothing else. */
     kmr_err (*edit)(xmlNode *config, const void *data);

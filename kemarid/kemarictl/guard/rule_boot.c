@@ -33,6 +33,34 @@ static const char *explain_wait(const struct kmr_info_pair *pair)
     return kmr_ctl_text("%s; see: kemarictl status %s", reason, pair->name);
 }
 
+/*
+ * Corosync may have its quorum without them. Of only two voters, one can decide
+ * once the other is fenced.
+ */
+static bool lacks_voters(const struct kmr_info_status *status,
+                         const struct kmr_info_pair *pair)
+{
+    size_t voters = kmr_info_count(pair->voters), online = 0;
+
+    KMR_INFO_EACH(voter, pair->voters) {
+        online += kmr_info_contains(status->nodes, voter);
+    }
+    return voters > 2 && online <= voters / 2;
+}
+
+/* Shared disks would count every stale replica as current (core/claim.c). */
+static bool leaves_replicas(const struct kmr_ctl_evidence *evidence,
+                            const struct kmr_ctl_boot *boot)
+{
+    const char *vm = boot->effect->vm;
+    auto define = kmr_ctl_plan_find(evidence->plan, KMR_CTL_DEFINE, vm);
+    auto disks = &kmr_ctl_evidence_pair(evidence, vm)->replicated_disks;
+
+    return !boot->effect->node && kmr_info_count(disks->current) > 0 &&
+           (define ? !define->origin
+                   : boot->domain && !boot->domain->replicated);
+}
+
 /* Returns what in kemarid's status keeps all hosts from the boot, or NULL. */
 static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
                                     const struct kmr_ctl_boot *boot)
@@ -65,6 +93,13 @@ static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
     }
     if (*pair->waits_for && !*pair->primary.node) {
         return explain_wait(pair);
+    }
+    if (*pair->primary.node && leaves_replicas(evidence, boot)) {
+        return "it runs with replicated disks, but is defined without them";
+    }
+    if (lacks_voters(evidence->cluster->status, pair)) {
+        return "no majority of its voters is online; start more nodes, or "
+               "their kemarids";
     }
     return NULL;
 }
@@ -203,6 +238,15 @@ static const char *describe_choice(const struct kmr_ctl_boot *boot)
                         vm, vm, list_obstacles(boot));
 }
 
+/* No refusal, because the status does not say if a replica was chosen. */
+static const char *describe_shared(const char *vm)
+{
+    return kmr_ctl_text("WARNING: %s last ran with replicated disks. Unless a "
+                        "replica was chosen since, the boot waits until you "
+                        "run: kemarictl force-boot %s",
+                        vm, vm);
+}
+
 void kmr_ctl_rule_boot(const struct kmr_ctl_evidence *evidence,
                        struct kmr_ctl_ruling *ruling)
 {
@@ -219,6 +263,8 @@ void kmr_ctl_rule_boot(const struct kmr_ctl_evidence *evidence,
                                                 runs ? "could not boot again"
                                                      : "cannot boot",
                                                 obstacle));
+        } else if (leaves_replicas(evidence, boot)) {
+            KMR_CTL_REMARK(ruling, .text = describe_shared(vm));
         }
     }
 }

@@ -61,8 +61,11 @@ static kmr_err check_start(struct kmr_ctl_operation *op)
                                vm->name);
     }
     /* An interrupted `define --start` has yet to create the other replicas. */
-    KMR_CTL_PLAN(&op->plan, KMR_CTL_BOOT, .vm = vm->name,
-                 .node = op->resuming ? vm->definition->origin : NULL);
+    const char *origin =
+        op->resuming && !vm->resource.enabled ? vm->definition->origin : NULL;
+
+    KMR_CTL_PLAN(&op->plan, KMR_CTL_BOOT, .vm = vm->name, .node = origin,
+                 .origin = g_strcmp0(origin, vm->node) != 0 ? origin : NULL);
     return 0;
 }
 
