@@ -106,6 +106,19 @@ def test_enabled_vm_no_longer_needs_its_origin(cluster):
     dry_run("start", "vm0")
 
 
+def test_half_restored_replica_without_a_record(cluster):
+    """The samples of a block device may miss what the restore has written."""
+    leave_replica("node1")
+    kemarictl(*DEFINE)
+    assert "WARNING" not in dry_run("start", "new")
+    path = TOP / "node1/state/new.replica"
+    marked = json.dumps(json.loads(path.read_text())
+                        | {"restore": {"pid": 1, "start": "0"}})
+    path.write_text(marked)
+    assert "node1: this node's images were changed" in dry_run("start", "new")
+    assert path.read_text() == marked
+
+
 def test_host_needs_the_read_only_images_of_the_guest(cluster):
     faults = [{"node": "node1", "text": "cd.iso differs"}]
     cluster.kemarid.pairs["vm0"]["read_only_faults"] = faults

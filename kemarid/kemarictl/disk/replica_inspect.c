@@ -4,8 +4,11 @@
 
 #include <errno.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/text.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/xmltree.h"
 #include "kemarictl/disk/digest.h"
 #include "kemarictl/disk/lvm.h"
 #include "kemarictl/util/scratch.h"
@@ -156,6 +159,43 @@ static enum kmr_replica_change explain(const struct kmr_ctl_image *image,
                : KMR_REPLICA_UNEXPLAINED;
 }
 
+kmr_err kmr_ctl_replica_inspect_begin(
+    struct kmr_ctl_inspection *inspection, struct kmr_ctl_domain *domain,
+    const struct kmr_ctl_replica_history *history, struct kmr_replica *replica)
+{
+    kmr_domxml_tpm_add_image(domain->root, NULL, true);
+    TRY(kmr_ctl_domain_refresh(domain));
+    const struct kmr_ctl_disk *tpm = domain->tpm_image;
+    bool is_file = tpm && tpm->kind == KMR_CTL_DISK_FILE;
+
+    /*
+     * The inspection reports a failure to create the image. It also notices if
+     * the new one replaces a lost one, and the replica then cannot boot.
+     */
+    if (is_file && !inspection->only_looks) {
+        kmr_image_ensure_raw(tpm->path, KMR_DOMXML_TPM_BYTES);
+    } else if (is_file && access(tpm->path, F_OK) != 0) {
+        kmr_xml_drop(tpm->element);
+        TRY(kmr_ctl_domain_refresh(domain));
+    }
+    /* The XML may define another VM than the metadata names (`meta.vm`). */
+    replica->defined_vm = kmr_replica_id(domain->uuid);
+    inspection->recorded = history->images;
+    inspection->restore = history->restore;
+    return kmr_ctl_replica_images_of(domain, &inspection->found);
+}
+
+/* The mark covers only what the restore has left: a change may be a repair. */
+static bool is_half_restored(const struct kmr_ctl_inspection *inspection)
+{
+    const struct kmr_ctl_restore_mark *mark = &inspection->restore;
+
+    return mark->process.pid != 0 &&
+           (mark->stamps == 0 ||
+            mark->stamps ==
+                kmr_ctl_replica_images_hash(inspection->found, KMR_FNV1A_INIT));
+}
+
 kmr_err kmr_ctl_replica_inspect(struct kmr_ctl_inspection *inspection,
                                 struct kmr_replica *replica)
 {
@@ -195,6 +235,11 @@ kmr_err kmr_ctl_replica_inspect(struct kmr_ctl_inspection *inspection,
             now.change = (uint8_t)explain(image, before);
         }
         now.written_s = MAX(now.written_s, image->mtime_ns / 1000000000);
+    }
+    /* The samples of a block device may have missed the restore's writes. */
+    if (is_half_restored(inspection)) {
+        now.images = KMR_IMAGES_CHANGED;
+        now.change = KMR_REPLICA_HALF_RESTORED;
     }
     /* A consent names this hash, and must not cover a clone of the host. */
     now.stamp = kmr_ctl_replica_images_hash(inspection->found,

@@ -10,15 +10,25 @@
 
 #include "common/info.h"
 #include "core/replica.h"
-#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/disk/replica_history.h"
 
 struct kmr_ctl_inspection {
     struct kmr_ctl_image *found, *recorded;
-    bool exclusive; /* An image that a QEMU has locked is an error. */
+    struct kmr_ctl_restore_mark restore;
+    bool exclusive;  /* An image that a QEMU has locked is an error. */
+    bool only_looks; /* A missing TPM state image is left out, not created. */
     /* These are the results. */
     const char *changed_path; /* of the image that is worst off, or NULL */
     const char *locked_path;  /* of an image that a process uses, or NULL */
 };
+
+/*
+ * Gives `domain` its TPM state image, lists its images and those of `history`,
+ * and sets `replica->defined_vm`.
+ */
+kmr_err kmr_ctl_replica_inspect_begin(
+    struct kmr_ctl_inspection *inspection, struct kmr_ctl_domain *domain,
+    const struct kmr_ctl_replica_history *history, struct kmr_replica *replica);
 
 /*
  * Stamps the images that were found, and fills in `replica` except for `meta`

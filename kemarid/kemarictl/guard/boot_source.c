@@ -2,13 +2,8 @@
 /* Predicts which replicas kemarid would boot. See boot_source.h. */
 #include "kemarictl/guard/boot_source.h"
 
-#include <unistd.h>
-
 #include "core/replica_boot.h"
 #include "core/text.h"
-#include "hypervisor/domxml_tpm.h"
-#include "hypervisor/xmltree.h"
-#include "kemarictl/disk/replica_history.h"
 #include "kemarictl/disk/replica_inspect.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/nodes.h"
@@ -25,37 +20,22 @@
 KMR_CTL_TASK(inspect, INSPECT_REQUEST, INSPECT_REPLY, .name = "inspect-replica",
              .since = KMR_CTL_SINCE_0_4);
 
-/* A missing TPM state image is left out, because kemarid would create it. */
-static kmr_err add_tpm_image(struct kmr_ctl_domain *domain)
-{
-    kmr_domxml_tpm_add_image(domain->root, NULL, true);
-    TRY(kmr_ctl_domain_refresh(domain));
-    if (domain->tpm_image && domain->tpm_image->path &&
-        access(domain->tpm_image->path, F_OK) != 0) {
-        kmr_xml_drop(domain->tpm_image->element);
-    }
-    return kmr_ctl_domain_refresh(domain);
-}
-
 static kmr_err inspect_run(const struct inspect_request *request,
                            struct inspect_reply *reply)
 {
     struct kmr_replica replica = { .images = KMR_IMAGES_UNUSABLE };
-    struct kmr_ctl_inspection inspection = {};
+    struct kmr_ctl_inspection inspection = { .only_looks = true };
     struct kmr_ctl_replica_history history = {};
     struct kmr_ctl_domain *domain = NULL;
 
     TRY(kmr_ctl_domain_parse(request->xml, "the domain XML", &domain));
     TRY(kmr_ctl_replica_history_read(domain->vm, &history));
-    replica.defined_vm = kmr_replica_id(domain->uuid);
-    reply->has_run = history.meta.vm == replica.defined_vm;
+    reply->has_run = history.meta.vm == kmr_replica_id(domain->uuid);
 
     kmr_ctl_replica_history_preview(&history, domain);
     kmr_ctl_replica_images_recover_stamps(history.images);
     replica.meta = history.meta;
-    inspection.recorded = history.images;
-    TRY(add_tpm_image(domain));
-    TRY(kmr_ctl_replica_images_of(domain, &inspection.found));
+    TRY(kmr_ctl_replica_inspect_begin(&inspection, domain, &history, &replica));
     QUIETLY(kmr_ctl_replica_inspect(&inspection, &replica));
     reply->replica = kmr_ctl_keep_json(kmr_replica_to_json(&replica));
     return 0;

@@ -10,7 +10,6 @@
 
 #include "common/clock.h"
 #include "core/text.h"
-#include "hypervisor/domxml_tpm.h"
 #include "kemarictl/disk/image_size.h"
 #include "kemarictl/disk/lvm.h"
 #include "kemarictl/disk/rollback_note.h"
@@ -91,21 +90,6 @@ kmr_err kmr_ctl_store_follow_history(struct kmr_ctl_store *store)
     return 0;
 }
 
-/*
- * Creates a missing TPM state image. The inspection reports a failure. It also
- * notices if the new image replaces a lost one, and the replica then cannot
- * boot.
- */
-static kmr_err provide_tpm_image(struct kmr_ctl_domain *domain)
-{
-    kmr_domxml_tpm_add_image(domain->root, NULL, true);
-    TRY(kmr_ctl_domain_refresh(domain));
-    if (domain->tpm_image && domain->tpm_image->kind == KMR_CTL_DISK_FILE) {
-        kmr_image_ensure_raw(domain->tpm_image->path, KMR_DOMXML_TPM_BYTES);
-    }
-    return 0;
-}
-
 /* Lists the images of the domain XML, and inspects them. */
 static kmr_err inspect(struct kmr_ctl_store *store)
 {
@@ -120,39 +104,27 @@ static kmr_err inspect(struct kmr_ctl_store *store)
         kmr_ctl_definition_cache_refresh(store->history.vm, store->config);
         TRY(read_domain(store->config, &store->domain));
     }
-    TRY(provide_tpm_image(store->domain));
-    /* The XML may define another VM than the metadata names (`meta.vm`). */
-    store->replica.defined_vm = kmr_replica_id(store->domain->uuid);
+    int err = kmr_ctl_replica_inspect_begin(inspection, store->domain,
+                                            &store->history, &store->replica);
+
     kmr_ctl_store_reply_text(store, "xml", kmr_ctl_domain_dump(store->domain));
-    TRY(kmr_ctl_replica_images_of(store->domain, &inspection->found));
+    TRY(err);
     kmr_ctl_store_list_watched(store, inspection->found);
-    inspection->recorded = store->history.images;
     return kmr_ctl_replica_inspect(inspection, &store->replica);
 }
 
-/*
- * Reports an inspected replica that a restore has not finished. The mark covers
- * only what that process has left: a later change may be somebody's repair.
- */
-static kmr_err report_restore(struct kmr_ctl_store *store)
+/* Records what an interrupted restore has left, once its process is gone. */
+static kmr_err record_restore(struct kmr_ctl_store *store)
 {
     struct kmr_ctl_restore_mark *mark = &store->history.restore;
-    uint64_t stamps =
-        kmr_ctl_replica_images_hash(store->inspection.found, KMR_FNV1A_INIT);
-    bool has_ended = mark->stamps != 0; /* An earlier inspection saw that. */
 
-    if (mark->process.pid == 0 || (has_ended && mark->stamps != stamps)) {
+    if (store->replica.change != KMR_REPLICA_HALF_RESTORED ||
+        (mark->stamps == 0 && (kmr_proc_alive(&mark->process) != 0 ||
+                               store->inspection.locked_path))) {
         return 0;
     }
-    /* The samples of a block device may have missed the restore's writes. */
-    store->replica.images = KMR_IMAGES_CHANGED;
-    store->replica.change = KMR_REPLICA_HALF_RESTORED;
-    /* The stamps are final only when nothing may write any longer. */
-    if (!has_ended && (kmr_proc_alive(&mark->process) != 0 ||
-                       store->inspection.locked_path)) {
-        return 0;
-    }
-    mark->stamps = stamps;
+    mark->stamps =
+        kmr_ctl_replica_images_hash(store->inspection.found, KMR_FNV1A_INIT);
     TRY(kmr_ctl_store_save(store));
     /* The consent to the restore has given the data up, as a discard does. */
     if (mark->whole) {
@@ -173,7 +145,7 @@ kmr_err kmr_ctl_store_report_images(struct kmr_ctl_store *store)
         kmr_ctl_store_reply_text(store, "in_use",
                                  store->inspection.locked_path);
     }
-    return err ? 0 : report_restore(store);
+    return err ? 0 : record_restore(store);
 }
 
 /* kemarid must not wait for a disk. It reports it if the file is missing. */
@@ -224,7 +196,7 @@ kmr_err kmr_ctl_store_accept_images(struct kmr_ctl_store *store)
 
     store->inspection.exclusive = true;
     TRY(inspect(store));
-    TRY(report_restore(store));
+    TRY(record_restore(store));
     TRY(check_acceptable(store));
     pass_rollback_note(store);
 
