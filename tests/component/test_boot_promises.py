@@ -136,3 +136,13 @@ def test_boot_needs_a_majority_of_the_voters(cluster):
     # One of two decides alone if the other is fenced.
     cluster.kemarid.pairs["vm0"]["voters"] = NODES[:2]
     dry_run("start", "vm0")
+
+
+def test_lost_replica_is_no_alternative_to_a_changed_one(cluster):
+    for loss in "empty", "unusable", "half_restored":
+        cluster.kemarid.pairs["vm0"]["replicated_disks"] = {
+            "current": NODES[:2], "replicas": [
+                {"node": "node1", "text": "it was changed", "changed": True},
+                {"node": "node2", "text": "it is lost", loss: True}]}
+        text = dry_run("start", "vm0", status=1)
+        assert "node2: it is lost" in text and "give the change up" not in text

@@ -7,6 +7,7 @@
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/guard/boot_source.h"
+#include "kemarictl/vm/changed_replica.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/references.h"
@@ -132,11 +133,6 @@ static const char *find_node_obstacle(const struct kmr_ctl_cluster *cluster,
     return NULL;
 }
 
-static bool is_emptied(const struct kmr_info_replica *replica)
-{
-    return replica->empty && !replica->intact && !replica->open;
-}
-
 static const char *find_data_obstacle(const struct kmr_info_pair *pair,
                                       const char *node)
 {
@@ -151,8 +147,8 @@ static const char *find_data_obstacle(const struct kmr_info_pair *pair,
     if (!kmr_info_contains(disks->current, node)) {
         return "its replica is stale";
     }
-    if (replica && (replica->changed || replica->unusable ||
-                    replica->half_restored || is_emptied(replica))) {
+    if (replica &&
+        (replica->changed || kmr_ctl_changed_replica_is_lost(replica))) {
         return replica->text;
     }
     return NULL;

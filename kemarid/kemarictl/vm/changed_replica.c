@@ -55,9 +55,10 @@ static const char *find_change(const struct kmr_ctl_vm *vm,
     return replica->changed ? replica->text : "";
 }
 
-static bool was_emptied(const struct kmr_ctl_replica *replica)
+bool kmr_ctl_changed_replica_is_lost(const struct kmr_info_replica *replica)
 {
-    return replica->empty && !replica->intact;
+    return replica && (replica->unusable || replica->half_restored ||
+                       (replica->empty && !replica->intact));
 }
 
 kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
@@ -73,10 +74,13 @@ kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
     for (unsigned i = 0; i < vm->replica_count; i++) {
         const struct kmr_ctl_replica *replica = &vm->replicas[i];
         const char *text = find_change(vm, replica);
+        bool is_lost = kmr_ctl_changed_replica_is_lost(
+            KMR_INFO_FIND(vm->pair->replicated_disks.replicas, node,
+                          replica->node));
 
         if (!replica->current && *text) {
             printf("Note: %s. It is stale, and does not boot.\n", text);
-        } else if (replica->current && !*text && !was_emptied(replica)) {
+        } else if (replica->current && !*text && !is_lost) {
             other_node = replica->node;
         } else if (replica->current && *text && !change) {
             changed_node = replica->node;

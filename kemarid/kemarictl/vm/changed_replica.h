@@ -18,4 +18,7 @@
  */
 kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm);
 
+/* Returns true if `replica`, which may be NULL, has nothing left to boot. */
+bool kmr_ctl_changed_replica_is_lost(const struct kmr_info_replica *replica);
+
 #endif
