@@ -2,6 +2,7 @@
 """Tests what the commands that move a guest or give up a replica refuse."""
 
 import hashlib
+import json
 import re
 import shutil
 import struct
@@ -164,3 +165,62 @@ def test_release_may_erase_the_image_of_the_tpm(cluster):
     assert "its image is erased" in text and not image.exists(), text
     state, = Path("/var/lib/libvirt/swtpm").glob("*/tpm2/tpm2-00.permall")
     assert state.read_bytes().endswith(b"keys")
+
+
+def advice_without_node3(cluster, cib):
+    """Returns the command that is advised for the operation in `cib`."""
+    cluster.kemarid.online = ["node1", "node2"]
+    CIB.write_text(cib)
+    overview = json.loads(kemarictl("overview", "--output-as=json"))
+    return next(row["command"] for row in overview["diagnosis"]
+                if row["id"] == "operation-unfinished")
+
+
+def test_growth_needs_all_hosts_until_the_volume_is_extended(cluster):
+    """Each host's part only seems to succeed, because the mock has no LVM."""
+    cluster.reset()
+    on_task, cibs = cluster.kemarid.on_task, []
+
+    def provision(message):
+        task = json.loads(message)
+        if not task["request"].get("grow"):
+            return on_task(message)
+        cibs.append(CIB.read_text())
+        return on_task(json.dumps(task | {"request": task["request"] | {
+            "apply": False, "xml": (TOP / "work/vm0.xml").read_text()}}))
+
+    cluster.kemarid.on_task = provision
+    path = TOP / "node1/domains/vm0"
+    # The mock's virsh measures the file in the comment.
+    path.write_text(re.sub(r'(?s)<disk type="file"(.*?)<source file=(".*?")/>',
+                           r'<disk type="block"\1<source dev=\2/>'
+                           r"<!--<source file=\2/>-->", path.read_text(),
+                           count=1))
+    kemarictl("grow", "vm0", "vda", "2M")
+    _, reserving, extending = cibs
+    assert not advice_without_node3(cluster, reserving)
+    assert "kemarictl grow" in advice_without_node3(cluster, extending)
+
+
+def test_creation_needs_all_hosts_until_the_resource_is_enabled(cluster):
+    cluster.reset()
+    on_task, cibs = cluster.kemarid.on_task, []
+
+    def note_cib(message):
+        cibs.append(CIB.read_text())
+        return on_task(message)
+
+    cluster.kemarid.on_task = note_cib
+    kemarictl("define", TOP / "work/new.xml", "--start", "--disks=replicated")
+    record = next(found for cib in reversed(cibs) if (
+        found := ElementTree.fromstring(cib).find(
+            ".//template[@id='kemari-operation-new']")) is not None)
+    cib = ElementTree.parse(CIB).getroot()
+    cib.find("configuration/resources").append(record)
+    enabled = ElementTree.tostring(cib, "unicode")
+    assert advice_without_node3(cluster, enabled) == "kemarictl start new"
+    ElementTree.SubElement(
+        cib.find(".//clone[@id='new-clone']/meta_attributes"), "nvpair",
+        id="off", name="target-role", value="Stopped")
+    disabled = ElementTree.tostring(cib, "unicode")
+    assert not advice_without_node3(cluster, disabled)

@@ -285,6 +285,11 @@ static const char *doubt_finish(const struct kmr_ctl_proposal *proposal)
     if (!status->quorate) {
         return NO_QUORUM;
     }
+    /* A new VM is enabled only when its hosts are complete (create.c). */
+    if (unfinished.kind == KMR_CTL_UNFINISHED_CREATE &&
+        proposal->vm->primitive && proposal->vm->wanted) {
+        KMR_CTL_OPERAND_SET(&unfinished, all_hosts, NULL);
+    }
     KMR_INFO_EACH(node, facts->nodes) {
         if (finish_needs(facts, &unfinished, node->name) &&
             !kmr_info_contains(status->nodes, node->name)) {

@@ -142,8 +142,9 @@ static kmr_err check(struct kmr_ctl_operation *op)
     /* An offline host grows its file, too, when it gets the standby. */
     change->provision.only_online = disk->kind == KMR_CTL_DISK_FILE;
     TRY(kmr_ctl_device_change_provision(change, false));
-    /* The status must never hold back the command that must_finish() allows. */
-    KMR_CTL_OPERAND_SET(&op->record, all_hosts, NULL);
+    if (growth->extended) {
+        KMR_CTL_OPERAND_SET(&op->record, all_hosts, NULL);
+    }
     return 0;
 }
 
@@ -178,6 +179,10 @@ static kmr_err prepare(struct growth *growth)
     op->wants_undo = !growth->extended;
     TRY(reserve(change, change->provision.grow_bytes));
     TRY(kmr_ctl_device_change_suspend(change));
+    /* The status must never hold back the command that must_finish() allows. */
+    KMR_CTL_OPERAND_SET(&op->record, all_hosts, NULL);
+    TRY(KMR_CTL_CLUSTER_CHANGE(&op->vm.cluster, kmr_ctl_unfinished_record,
+                               &op->record));
     /* No standby can start while the volume is larger than the disk. */
     op->wants_undo = false;
     op->unfinished = true;
