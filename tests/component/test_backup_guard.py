@@ -6,6 +6,7 @@ import re
 import shutil
 import uuid
 from pathlib import Path
+from urllib.parse import quote
 from xml.etree import ElementTree
 
 import pytest
@@ -125,6 +126,29 @@ def test_undo_never_returns_to_an_earlier_restore(cluster):
     assert_no_undo()
     restore(OTHER, "--undo")
     assert IMAGE.read_bytes().startswith(b"second")
+
+
+def test_undo_of_the_last_release_can_be_finished(cluster):
+    """Release 0.3 names the undo point only in the store."""
+    def interrupt_on(node):
+        record = quote(f"4\nrestore\n{node}\n\n"
+                       f"kemarictl restore vm0 {SHARED} --undo")
+        run("cibadmin", "--modify", "--allow-create", "--scope=resources",
+            "--xml-text", "<template id='kemari-operation-vm0' class='ocf' "
+            f"provider='kemari' type='vm' description='{record}'/>")
+
+    kemarictl("backup", "vm0", SHARED)
+    write(b"first")
+    restore(SHARED)
+    shutil.copytree(SHARED / "vm0", OTHER / "vm0")
+    run("cibadmin", "--delete", "--xpath",
+        "//nvpair[@name='kemari-undo-point']")
+    interrupt_on("node2")
+    assert "has no undo point" in restore(SHARED, "--undo", status=1)
+    interrupt_on("node1")
+    assert "has no undo point" in restore(OTHER, "--undo", status=1)
+    restore(SHARED, "--undo")
+    assert IMAGE.read_bytes().startswith(b"first")
 
 
 def test_backup_must_be_seen_by_another_host(cluster):

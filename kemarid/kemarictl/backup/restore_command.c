@@ -141,7 +141,7 @@ static kmr_err choose_backup(const struct kmr_ctl_operation *op)
         return kmr_ctl_error_prefix(kmr_ctl_operation_refuse(op),
                                     "there is no undo point: ");
     }
-    return kmr_ctl_undo_point_last(vm, restore->store, &restore->name);
+    return kmr_ctl_undo_point_last(op, restore->store, &restore->name);
 }
 
 /* If only another host has the last backup, adds its name to the error. */

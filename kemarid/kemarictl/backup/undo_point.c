@@ -80,17 +80,21 @@ static bool is_point(const char *store, const char *name)
            kmr_ctl_backup_store_has(store, name);
 }
 
-kmr_err kmr_ctl_undo_point_last(const struct kmr_ctl_vm *vm, const char *store,
-                                const char **ret_name)
+kmr_err kmr_ctl_undo_point_last(const struct kmr_ctl_operation *op,
+                                const char *store, const char **ret_name)
 {
+    const struct kmr_ctl_vm *vm = &op->vm;
     const char *name =
         kmr_ctl_vm_resource_note(vm->cluster.config, vm->name, LAST_NOTE);
+    /* This very undo has chosen the store's point, even without the note. */
+    bool repeats = g_str_equal(vm->unfinished.finish, op->record.finish) &&
+                   g_str_equal(vm->unfinished.node, vm->node);
 
     TRY(kmr_ctl_root_dir_check(store, NULL));
     g_autofree char *line = QUIETLY(kmr_ctl_root_dir_read(store, LAST_FILE));
 
-    if (!line || !g_str_equal(g_strchomp(line), name) ||
-        !is_point(store, name)) {
+    if (!line || !is_point(store, g_strchomp(line)) ||
+        !(repeats || g_str_equal(line, name))) {
         return kmr_ctl_fail(
             -ENOENT,
             "%s has no undo point of the last restore; that may have used "
@@ -98,7 +102,7 @@ kmr_err kmr_ctl_undo_point_last(const struct kmr_ctl_vm *vm, const char *store,
             "for --from, see the names with `kemarictl backup --list`",
             store);
     }
-    *ret_name = kmr_ctl_text("%s", name);
+    *ret_name = kmr_ctl_text("%s", line);
     return 0;
 }
 

@@ -25,8 +25,8 @@ bool kmr_ctl_undo_point_matches(const char *store, const char *name,
                                 struct kmr_ctl_restore_image **images);
 
 /* Gets the point of the VM's last restore, and fails unless `store` has it. */
-kmr_err kmr_ctl_undo_point_last(const struct kmr_ctl_vm *vm, const char *store,
-                                const char **ret_name);
+kmr_err kmr_ctl_undo_point_last(const struct kmr_ctl_operation *op,
+                                const char *store, const char **ret_name);
 
 /* Sets it in `store` and in a copy of the configuration. NULL means none. */
 kmr_err kmr_ctl_undo_point_set_last(xmlNode *config, const char *vm,
