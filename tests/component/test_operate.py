@@ -224,3 +224,10 @@ def test_creation_needs_all_hosts_until_the_resource_is_enabled(cluster):
         id="off", name="target-role", value="Stopped")
     disabled = ElementTree.tostring(cib, "unicode")
     assert not advice_without_node3(cluster, disabled)
+
+
+def test_overview_does_not_hide_a_failed_query_of_the_history(cluster):
+    cluster.reset()
+    cluster.kemarid.on_history = lambda *_: (1, "", "kemarid is stopping")
+    overview = json.loads(kemarictl("overview", "--output-as=json"))
+    assert overview["problem"] == "no-answer"

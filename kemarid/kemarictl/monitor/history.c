@@ -179,11 +179,14 @@ kmr_err kmr_ctl_history_incidents(struct kmr_ctl_history *history,
 json_t *kmr_ctl_history_recent_json(unsigned count)
 {
     KMR_CTL_HISTORY_AUTO struct kmr_ctl_history history = { 0 };
-    json_t *list = json_array();
     g_autoptr(GPtrArray) incidents = NULL;
 
-    QUIETLY(kmr_ctl_history_incidents(&history, "", 0, &incidents));
-    for (unsigned i = 0; incidents && i < incidents->len; i++) {
+    if (QUIETLY(kmr_ctl_history_incidents(&history, "", 0, &incidents)) != 0) {
+        return NULL;
+    }
+    json_t *list = json_array();
+
+    for (unsigned i = 0; i < incidents->len; i++) {
         if (incidents->len - i <= count) {
             json_array_append_new(list,
                                   kmr_ctl_incident_json(incidents->pdata[i]));

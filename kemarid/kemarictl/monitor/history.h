@@ -43,7 +43,7 @@ kmr_err kmr_ctl_history_incidents(struct kmr_ctl_history *history,
                                   const char *vm, uint64_t since_us,
                                   GPtrArray **ret_incidents);
 
-/* Returns a new array of the last incidents. After an error, it is empty. */
+/* Returns a new array of the last incidents, or NULL after an error. */
 json_t *kmr_ctl_history_recent_json(unsigned count);
 
 #endif

@@ -204,7 +204,7 @@ static json_t *collect(struct kmr_ctl_cluster *cluster, unsigned parts)
                            kmr_ctl_order_describe_error(err));
     }
     /* Without these, the hardware and the history would seem to be fine. */
-    if (!health) {
+    if (!health || !incidents) {
         return new_failure("no-answer",
                            kmr_ctl_order_describe_error(-ETIMEDOUT));
     }
@@ -214,9 +214,7 @@ static json_t *collect(struct kmr_ctl_cluster *cluster, unsigned parts)
 
     struct kmr_info_overview overview = describe(facts, votes);
 
-    if (incidents) {
-        overview.incidents = incidents;
-    }
+    overview.incidents = incidents;
     json_auto_t *json = kmr_info_overview_write(&overview);
 
     kmr_ctl_domain_add_names(json);
