@@ -55,3 +55,21 @@ def test_copy_delays_no_other_definition(cluster, image, words):
     text = kemarictl(*words, status=1)
     assert "new is defined" in outputs[0]
     assert "belongs to the VM new" in text and "Suspending" not in text
+
+
+def test_adoption_locks_only_when_the_hosts_are_ready(cluster):
+    on_task, outputs = cluster.kemarid.on_task, []
+    domain, rival = TOP / "work/new.xml", TOP / "work/rival.xml"
+    (TOP / "node1/domains/new").write_text(domain.read_text())
+    rival.write_text(domain.read_text().replace(">new<", ">rival<")
+                     .replace("new.img", "data.img").replace("03<", "04<"))
+
+    def define_rival(message):
+        if json.loads(message)["request"].get("apply") and not outputs:
+            outputs.append(kemarictl("define", rival))
+        return on_task(message)
+
+    cluster.kemarid.on_task = define_rival
+    text = kemarictl("adopt", "new", "--disks=replicated", status=1)
+    assert "rival is defined" in outputs[0]
+    assert "MAC address" in text and "Creating the resource" not in text

@@ -157,6 +157,8 @@ static kmr_err create_resource(struct adoption *adoption)
     }
     adoption->plan.provision.apply = true;
     TRY(kmr_ctl_provision(&adoption->plan.provision));
+    /* Copies can take hours, in which another VM could claim an image. */
+    TRY(kmr_ctl_effect_prepare(KMR_CTL_DEFINE, adoption->vm->name));
     /* A forgotten VM's history can be deleted only while it has no resource. */
     if (adoption->vm->generation == 0) {
         TRY(kmr_ctl_records_accept_images(adoption->vm,
@@ -368,7 +370,7 @@ static kmr_err check(struct kmr_ctl_operation *op)
         kmr_ctl_release_plan_rest(&op->plan, vm);
         return 0;
     }
-    op->needs_node = true;
+    op->needs_node = op->defines_late = true;
     return kmr_ctl_adopt_plan(op, &adoption->transfer, &adoption->plan,
                               &op->plan);
 }
