@@ -2,13 +2,8 @@
 /* Predicts which replicas kemarid would boot. See boot_source.h. */
 #include "kemarictl/guard/boot_source.h"
 
-#include <unistd.h>
-
 #include "core/replica_boot.h"
 #include "core/text.h"
-#include "hypervisor/domxml_tpm.h"
-#include "hypervisor/xmltree.h"
-#include "kemarictl/disk/replica_history.h"
 #include "kemarictl/disk/replica_inspect.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/nodes.h"
@@ -25,37 +20,22 @@
 KMR_CTL_TASK(inspect, INSPECT_REQUEST, INSPECT_REPLY, .name = "inspect-replica",
              .since = KMR_CTL_SINCE_0_4);
 
-/* A missing TPM state image is left out, because kemarid would create it. */
-static kmr_err add_tpm_image(struct kmr_ctl_domain *domain)
-{
-    kmr_domxml_tpm_add_image(domain->root, NULL, true);
-    TRY(kmr_ctl_domain_refresh(domain));
-    if (domain->tpm_image && domain->tpm_image->path &&
-        access(domain->tpm_image->path, F_OK) != 0) {
-        kmr_xml_drop(domain->tpm_image->element);
-    }
-    return kmr_ctl_domain_refresh(domain);
-}
-
 static kmr_err inspect_run(const struct inspect_request *request,
                            struct inspect_reply *reply)
 {
     struct kmr_replica replica = { .images = KMR_IMAGES_UNUSABLE };
-    struct kmr_ctl_inspection inspection = {};
+    struct kmr_ctl_inspection inspection = { .only_looks = true };
     struct kmr_ctl_replica_history history = {};
     struct kmr_ctl_domain *domain = NULL;
 
     TRY(kmr_ctl_domain_parse(request->xml, "the domain XML", &domain));
     TRY(kmr_ctl_replica_history_read(domain->vm, &history));
-    replica.defined_vm = kmr_replica_id(domain->uuid);
-    reply->has_run = history.meta.vm == replica.defined_vm;
+    reply->has_run = history.meta.vm == kmr_replica_id(domain->uuid);
 
     kmr_ctl_replica_history_preview(&history, domain);
     kmr_ctl_replica_images_recover_stamps(history.images);
     replica.meta = history.meta;
-    inspection.recorded = history.images;
-    TRY(add_tpm_image(domain));
-    TRY(kmr_ctl_replica_images_of(domain, &inspection.found));
+    TRY(kmr_ctl_replica_inspect_begin(&inspection, domain, &history, &replica));
     QUIETLY(kmr_ctl_replica_inspect(&inspection, &replica));
     reply->replica = kmr_ctl_keep_json(kmr_replica_to_json(&replica));
     return 0;
@@ -68,10 +48,14 @@ struct candidate {
     const char *xml;
     const char *origin; /* or NULL */
     bool is_defined_now;
+    const char **current; /* The record of an earlier VM names these hosts. */
     struct inspect_answer **answers; /* of the online hosts */
 };
 
-/* Returns what kemarid on the host `own` would say, if it had no record. */
+/*
+ * Returns what kemarid on the host `own` would say, if no record described the
+ * data. One without a version, as from force-boot, still stands for the origin.
+ */
 static enum kmr_blocker ask_core(const struct kmr_ctl_cluster *cluster,
                                  const struct candidate *vm,
                                  const struct inspect_answer *own)
@@ -82,6 +66,8 @@ static enum kmr_blocker ask_core(const struct kmr_ctl_cluster *cluster,
     kmr_text_set(pair->node, KMR_NODE_MAX, own->node);
     kmr_text_set(pair->disks.origin, KMR_NODE_MAX, vm->origin);
     pair->disks.replica = kmr_replica_from_json(own->reply.replica);
+    pair->consensus.record.replicated =
+        kmr_info_contains(vm->current, own->node);
     pair->consensus.online = (unsigned)kmr_info_count(cluster->status->nodes);
     pair->consensus.nodes = (unsigned)kmr_info_count(cluster->status->members);
     KMR_INFO_EACH(answer, vm->answers) {
@@ -197,11 +183,11 @@ struct kmr_ctl_boot_source kmr_ctl_boot_source_find(
 {
     const struct kmr_ctl_cluster *cluster = evidence->cluster;
     auto pair = kmr_ctl_evidence_pair(evidence, effect->vm);
-    bool has_record = kmr_info_count(pair->replicated_disks.current) > 0;
+    struct candidate vm = { .current = pair->replicated_disks.current };
+    bool has_record = kmr_info_count(vm.current) > 0;
     struct kmr_ctl_boot_source source = {};
-    struct candidate vm = {};
 
-    if (effect->node) {
+    if (effect->node && !effect->origin) {
         return source;
     }
     if (has_record &&
@@ -221,15 +207,19 @@ struct kmr_ctl_boot_source kmr_ctl_boot_source_find(
         source.blocked = assume_first_boot(pair, hosts, vm.origin);
         return source;
     }
-    QUIETLY(KMR_CTL_CALL_EACH(inspect, hosts, &request, &vm.answers));
-    if (!has_record) {
-        return compare_replicas(cluster, &vm);
+    /* The plan has yet to give the hosts their empty images and bases. */
+    if (effect->node) {
+        hosts = NULL;
+        KMR_CTL_APPEND(hosts, effect->node);
+        vm.is_defined_now = false;
     }
+    QUIETLY(KMR_CTL_CALL_EACH(inspect, hosts, &request, &vm.answers));
     /* A record outlives its resource, so it may be that of an earlier VM. */
     KMR_INFO_EACH(answer, vm.answers) {
-        if (answer->reply.has_run) {
+        if (has_record && answer->reply.has_run) {
             source.pair = pair;
+            return source;
         }
     }
-    return source;
+    return compare_replicas(cluster, &vm);
 }
