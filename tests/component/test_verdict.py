@@ -240,6 +240,17 @@ def test_vm_outlives_the_one_that_it_boots_after(verdict):
     assert verdict(None, resources=resources, constraints=after) == "stay"
 
 
+@cases("needs, expected", start=("start", "stay"),
+       promote=("promote", "dependency"))
+def test_promotion_counts_only_if_the_vm_needs_it(verdict, needs, expected):
+    resources = clone("vm0") + clone("db") + service("Dummy", STOPPED)
+    constraints = (
+        order("db-clone", more=f"first-action='{needs}' then-action='start'")
+        + order("service", "db-clone", more="then-action='promote'"))
+    assert verdict(None, resources=resources,
+                   constraints=constraints) == expected
+
+
 @cases("disks, expected", alias=("own", "stay"),
        other_mode=("shared", "reconfigured"))
 def test_changed_parameter(verdict, disks, expected):

@@ -378,6 +378,11 @@ static void require_below(GArray *list, const xmlNode *parent, const char *id,
     }
 }
 
+static bool is_promotion(const char *state)
+{
+    return kmr_ctl_cib_is_promoted(state) || strcmp(state, "promote") == 0;
+}
+
 /*
  * Appends the primitives that the attribute `attr` of `ref` names. `state` is
  * the role or the action that the constraint asks of them. One that only has to
@@ -386,18 +391,23 @@ static void require_below(GArray *list, const xmlNode *parent, const char *id,
 static void require(GArray *list, const xmlNode *ref, const char *attr,
                     const char *state, struct kmr_ctl_requirement how)
 {
-    how.promoted =
-        kmr_ctl_cib_is_promoted(state) || strcmp(state, "promote") == 0;
+    how.promoted = is_promotion(state);
     if (strcmp(state, "stop") != 0 && strcmp(state, "demote") != 0) {
         require_below(list, section(ref, "resources"), prop(ref, attr), how);
     }
 }
 
-static bool is_startup(const char *action_or_role)
+/*
+ * Returns true if a constraint on this action or role of `from` matters for
+ * the VM. A clone that only has to run does not need its promotion.
+ */
+static bool is_needed(const char *state, struct kmr_ctl_requirement from)
 {
-    return strcmp(action_or_role, "stop") != 0 &&
-           strcmp(action_or_role, "demote") != 0 &&
-           !kmr_ctl_cib_is_unpromoted(action_or_role);
+    if (is_promotion(state)) {
+        return from.promoted;
+    }
+    return strcmp(state, "stop") != 0 && strcmp(state, "demote") != 0 &&
+           !kmr_ctl_cib_is_unpromoted(state);
 }
 
 /*
@@ -415,7 +425,7 @@ static void require_sets(GArray *list, const xmlNode *constraint,
         const xmlNode *other = order ? xmlPreviousElementSibling((xmlNode *)set)
                                      : xmlNextElementSibling((xmlNode *)set);
 
-        if (!own || !is_startup(prop(set, attr))) {
+        if (!own || !is_needed(prop(set, attr), from)) {
             continue;
         }
         KMR_CTL_EACH_CHILD(ref, set) {
@@ -457,7 +467,8 @@ static void require_by_order(GArray *list, const xmlNode *order,
 {
     from.colocated = false;
     if (names(prop(order, "then"), from.primitive) &&
-        is_startup(prop(order, "then-action")) && !only_delays_boot(order)) {
+        is_needed(prop(order, "then-action"), from) &&
+        !only_delays_boot(order)) {
         require(list, order, "first", prop(order, "first-action"), from);
     }
     require_sets(list, order, from);
@@ -467,7 +478,7 @@ static void require_by_colocation(GArray *list, const xmlNode *colocation,
                                   struct kmr_ctl_requirement from)
 {
     if (names(prop(colocation, "rsc"), from.primitive) &&
-        is_startup(prop(colocation, "rsc-role"))) {
+        is_needed(prop(colocation, "rsc-role"), from)) {
         require(list, colocation, "with-rsc", prop(colocation, "with-rsc-role"),
                 from);
     }
@@ -475,8 +486,8 @@ static void require_by_colocation(GArray *list, const xmlNode *colocation,
 }
 
 /*
- * Appends what `from.primitive` requires. Each entry inherits the flags of
- * `from`, so it is `colocated` only if no order lies on the way to it.
+ * Appends what `from.primitive` requires. Each entry inherits `is_vms` and
+ * `colocated`, so it is colocated only if no order lies on the way to it.
  */
 static void require_directly(GArray *list, struct kmr_ctl_requirement from)
 {
@@ -507,6 +518,7 @@ GArray *kmr_ctl_intent_requirements(const xmlNode *primitive)
         g_array_new(FALSE, FALSE, sizeof(struct kmr_ctl_requirement));
 
     require_directly(list, (struct kmr_ctl_requirement){ .primitive = primitive,
+                                                         .promoted = true,
                                                          .colocated = true });
     /* The list grows meanwhile, but never by an entry that it has. */
     for (unsigned i = 0; i < list->len; i++) {
