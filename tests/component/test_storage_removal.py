@@ -83,3 +83,10 @@ def test_overlay_behind_a_link_of_another_user_is_found():
     os.lchown(link, 1, 1)
     error, = task("survey", vm="vm0")["errors"]
     assert error.endswith(f"is used by the overlay {link}")
+
+
+def test_overlay_of_a_network_image_is_no_obstacle():
+    base = json.dumps({"driver": "null-co", "node-name": "x" * 300})
+    run("qemu-img", "create", "-f", "qcow2", "-u", "-b", f"json:{base}",
+        "-F", "raw", TOP / "images/template", "1M")
+    assert not task("survey", vm="vm0")["errors"]

@@ -36,12 +36,13 @@ struct search {
 /* A file that cannot be read may be an overlay, unless `err` rules that out. */
 static void note_failure(struct search *search, const char *path, int err)
 {
-    bool has_no_data =
-        err == -ENOENT || err == -ENOTDIR || err == -ELOOP || err == -ENOMEDIUM;
+    /* The name of a base on the network may be too long for a path. */
+    bool is_no_file = err == -ENOENT || err == -ENOTDIR || err == -ELOOP ||
+                      err == -ENAMETOOLONG;
 
-    if (!has_no_data && err != -EBADMSG) {
+    if (!is_no_file && err != -ENOMEDIUM && err != -EBADMSG) {
         kmr_ctl_obstacles_add(&search->obstacles,
-                              "cannot tell whether %s is an overlay: %s", path,
+                              "cannot search %s for an overlay: %s", path,
                               strerror(-err));
     }
 }
@@ -73,10 +74,13 @@ static const char *backing_of(struct search *search, const char *path)
     struct kmr_qcow2 header = {};
     int err = target ? kmr_image_qcow2_header(target, &header) : -errno;
 
+    if (!err && header.has_backing && !header.backing[0]) {
+        err = -EIO; /* The base's name could not be read. */
+    }
     if (err) {
         note_failure(search, path, err);
     }
-    if (err || !header.backing[0]) {
+    if (err || !header.has_backing) {
         return NULL;
     }
     if (g_path_is_absolute(header.backing)) {
@@ -171,6 +175,10 @@ static void search_directories(struct search *search)
     json_object_foreach(search->directories, directory, unused) {
         g_auto(GStrv) names = kmr_file_list("%s", directory);
 
+        /* A directory that cannot be read has an empty list, too. */
+        if (!names[0] && access(directory, R_OK) != 0) {
+            note_failure(search, directory, -errno);
+        }
         for (char **name = names; *name; name++) {
             g_autofree char *path = g_build_filename(directory, *name, NULL);
 

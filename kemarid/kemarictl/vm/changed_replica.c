@@ -12,32 +12,51 @@
 /* A node whose storage hangs must not delay a boot on another one for long. */
 #define INSPECT_TIMEOUT_MS 10000u
 
-/* The reply describes the replica if it was changed, and is otherwise "". */
+/* `text` describes the replica if it was changed, and is otherwise "". */
 #define CHANGE_REQUEST(X, OPTIONAL) X(vm, TEXT)
-#define CHANGE_REPLY(X, OPTIONAL) X(text, TEXT)
+#define CHANGE_REPLY(X, OPTIONAL) \
+    X(text, TEXT)                 \
+    X(is_lost, BOOL)
 KMR_CTL_TASK(change, CHANGE_REQUEST, CHANGE_REPLY, .name = "changed-replica",
              .since = KMR_CTL_SINCE_0_4);
+
+bool kmr_ctl_changed_replica_is_lost(const struct kmr_info_replica *replica)
+{
+    return replica && (replica->unusable || replica->half_restored ||
+                       (replica->empty && !replica->intact));
+}
+
+/* Returns what the status of `vm` says about the replica on `node`. */
+static struct change_reply describe(const struct kmr_ctl_vm *vm,
+                                    const char *node)
+{
+    const struct kmr_ctl_replica *replica = kmr_ctl_vm_replica(vm, node);
+
+    if (!replica) {
+        return (struct change_reply){ .text = "" };
+    }
+    return (struct change_reply){
+        .text = replica->changed ? kmr_ctl_text("%s", replica->text) : "",
+        .is_lost = kmr_ctl_changed_replica_is_lost(
+            KMR_INFO_FIND(vm->pair->replicated_disks.replicas, node, node)),
+    };
+}
 
 static kmr_err change_run(const struct change_request *request,
                           struct change_reply *reply)
 {
     KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = request->vm };
-    const struct kmr_ctl_replica *replica;
 
     /* Only an inspection reads the samples of a block device. */
     QUIETLY(kmr_ctl_client_call(KMR_ARGV("check-replica", vm.name),
                                 INSPECT_TIMEOUT_MS, NULL));
     TRY(kmr_ctl_vm_refresh(&vm));
-    replica = kmr_ctl_vm_replica(&vm, kmr_ctl_task_node());
-    if (replica && replica->changed) {
-        reply->text = kmr_ctl_text("%s", replica->text);
-    }
+    *reply = describe(&vm, kmr_ctl_task_node());
     return 0;
 }
 
-/* Returns the description of a changed replica, or else "". */
-static const char *find_change(const struct kmr_ctl_vm *vm,
-                               const struct kmr_ctl_replica *replica)
+static struct change_reply find_change(const struct kmr_ctl_vm *vm,
+                                       const struct kmr_ctl_replica *replica)
 {
     const struct kmr_info_member *member =
         KMR_INFO_FIND(vm->status->members, name, replica->node);
@@ -50,15 +69,9 @@ static const char *find_change(const struct kmr_ctl_vm *vm,
      */
     if (replica->current && member && member->responsive &&
         QUIETLY(KMR_CTL_CALL(change, replica->node, &request, &reply)) == 0) {
-        return reply.text;
+        return reply;
     }
-    return replica->changed ? replica->text : "";
-}
-
-bool kmr_ctl_changed_replica_is_lost(const struct kmr_info_replica *replica)
-{
-    return replica && (replica->unusable || replica->half_restored ||
-                       (replica->empty && !replica->intact));
+    return describe(vm, replica->node);
 }
 
 kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
@@ -73,14 +86,12 @@ kmr_err kmr_ctl_changed_replica_check(const struct kmr_ctl_vm *vm)
     }
     for (unsigned i = 0; i < vm->replica_count; i++) {
         const struct kmr_ctl_replica *replica = &vm->replicas[i];
-        const char *text = find_change(vm, replica);
-        bool is_lost = kmr_ctl_changed_replica_is_lost(
-            KMR_INFO_FIND(vm->pair->replicated_disks.replicas, node,
-                          replica->node));
+        struct change_reply found = find_change(vm, replica);
+        const char *text = found.text;
 
         if (!replica->current && *text) {
             printf("Note: %s. It is stale, and does not boot.\n", text);
-        } else if (replica->current && !*text && !is_lost) {
+        } else if (replica->current && !*text && !found.is_lost) {
             other_node = replica->node;
         } else if (replica->current && *text && !change) {
             changed_node = replica->node;
