@@ -194,7 +194,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_boot[] = {
         .command = "virsh list",
         .at = "{name}",
     },
-    /* Each other host is excluded. */
+    /* Each host but the primary's is excluded. */
     {
         .id = "no-standby-host",
         .topic = "guests",

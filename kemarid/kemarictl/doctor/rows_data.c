@@ -166,7 +166,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_data[] = {
                   "use `kemarictl restore` or `kemarictl force-boot`",
         .advice = KMR_CTL_ADVICE_FORCE_BOOT,
     },
-    /* Each current one was emptied, or changed outside Kemari. */
+    /* Each current replica was emptied, or changed outside Kemari. */
     {
         .id = "replicas-changed",
         .topic = "storage",

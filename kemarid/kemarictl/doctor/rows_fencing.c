@@ -209,7 +209,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_fencing[] = {
         .action = "enable one with `pcs stonith enable`, or run: pcs stonith "
                   "create ID AGENT pcmk_host_list={name} OPTIONS",
     },
-    /* That device has not failed to start. */
+    /* No node's fence device has failed to start. */
     {
         .id = "fence-device-failed",
         .topic = "fencing",
@@ -232,7 +232,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_fencing[] = {
         .action = "boot it; or, if it is certainly off, run: {command}",
         .advice = KMR_CTL_ADVICE_CONFIRM_FENCING,
     },
-    /* That device is started. */
+    /* Each node's fence device is started. */
     {
         .id = "fence-device-stopped",
         .topic = "fencing",

@@ -195,7 +195,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .command = "virsh destroy {domain}",
         .at = "{name}",
     },
-    /* Only its QEMU still has an image that was deleted. */
+    /* Only the guest's QEMU still has a deleted image. */
     {
         .id = "image-deleted",
         .topic = "storage",
@@ -208,7 +208,9 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
                   "{command}",
         .advice = KMR_CTL_ADVICE_PROTECT,
     },
-    /* This node reaches neither the quorum nor a majority of its voters. */
+    /*
+     * This node reaches neither the quorum nor a majority of the VM's voters.
+     */
     {
         .id = "guest-unreachable",
         .topic = "guests",
@@ -219,7 +221,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .cause = "{name} is isolated, and the guest may run on the other "
                  "hosts, so look at the status there",
     },
-    /* It should run, but has no QEMU. */
+    /* The guest should run, but has no QEMU. */
     {
         .id = "guest-down",
         .topic = "guests",
@@ -241,7 +243,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .impact = "The guest is outside the cluster, and may be paused.",
         .cause = "plain libvirt or a saved state has the guest",
     },
-    /* It is enabled, but has never started. */
+    /* The VM is enabled, but has never started. */
     {
         .id = "guest-not-started",
         .topic = "guests",
@@ -252,7 +254,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .action = "to see what it waits for, run: {command}",
         .advice = KMR_CTL_ADVICE_START,
     },
-    /* Its output waits for a vote or for fencing. */
+    /* The guest's output waits for a vote or for fencing. */
     {
         .id = "guest-held",
         .topic = "guests",
@@ -264,7 +266,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .cause = "{value}",
         .action = "if that lasts, check the links between the nodes",
     },
-    /* Its storage is full, fails or hangs. */
+    /* The guest's storage is full, fails or hangs. */
     {
         .id = "guest-storage",
         .topic = "storage",
@@ -277,7 +279,9 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .action = "repair the storage, or free some space; the guest then "
                   "continues within 30 s",
     },
-    /* It has crashed, or its QEMU [stalls](recovery.md#a-guest-stalls). */
+    /*
+     * The guest has crashed, or its QEMU [stalls](recovery.md#a-guest-stalls).
+     */
     {
         .id = "guest-fault",
         .topic = "guests",
@@ -291,7 +295,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
                   "guest has crashed, run: {command}",
         .advice = KMR_CTL_ADVICE_RESET,
     },
-    /* Its bridge or uplink is down. */
+    /* The guest's bridge or uplink is down. */
     {
         .id = "guest-network-down",
         .topic = "network",
@@ -303,7 +307,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .cause = "{value}",
         .action = "repair that bridge or uplink",
     },
-    /* Only Pacemaker knows whether it should run. */
+    /* Only Pacemaker knows whether the stopped guest should run. */
     {
         .id = "guest-stopped",
         .topic = "guests",
@@ -313,7 +317,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .impact = "The guest is off, maybe on purpose.",
         .cause = "only Pacemaker knows whether it should run",
     },
-    /* It is off, but its killed QEMU cannot exit. */
+    /* The guest is off, but its killed QEMU cannot exit. */
     {
         .id = "qemu-stuck",
         .topic = "storage",
@@ -325,7 +329,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .cause = "{value}",
         .action = "repair that node's storage",
     },
-    /* The node of its primary does not report. */
+    /* The primary's node does not report. */
     {
         .id = "guest-unreported",
         .topic = "guests",
@@ -336,7 +340,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .cause = "kemarid does not report from {name}",
         .action = "look at the status there",
     },
-    /* Another of its nodes does not report. */
+    /* One of the VM's nodes, other than the primary's, does not report. */
     {
         .id = "standby-unreported",
         .topic = "guests",
@@ -346,7 +350,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_guest[] = {
         .cause = "kemarid does not report from one of this VM's nodes",
         .action = "look at the status there",
     },
-    /* Somebody has paused it, or it sleeps. */
+    /* The guest was paused, or sleeps. */
     {
         .id = "guest-paused",
         .topic = "guests",

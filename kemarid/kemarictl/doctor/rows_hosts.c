@@ -85,7 +85,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .command = "pcs cluster start; systemctl restart kemarid",
         .at = "{node}",
     },
-    /* Its Pacemaker has joined the cluster. */
+    /* The host's Pacemaker has joined the cluster. */
     {
         .id = "host-joining",
         .topic = "nodes",
@@ -96,7 +96,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .command = "pcs cluster start",
         .at = "{node}",
     },
-    /* Its Pacemaker runs, and does not stop. */
+    /* The host's Pacemaker runs, and is not stopping. */
     {
         .id = "host-without-pacemaker",
         .topic = "nodes",
@@ -107,7 +107,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .command = "pcs cluster start",
         .at = "{node}",
     },
-    /* It is neither drained nor in maintenance mode. */
+    /* The host is neither drained nor in maintenance mode. */
     {
         .id = "host-out-of-service",
         .topic = "nodes",
@@ -116,7 +116,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .check_node = check_in_service,
         .cause = "it is in {value} mode",
     },
-    /* Its libvirtd answers. */
+    /* The host's libvirtd answers. */
     {
         .id = "host-without-libvirt",
         .topic = "libvirt",
@@ -128,7 +128,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .command = "systemctl restart libvirtd",
         .at = "{node}",
     },
-    /* One of its replication addresses is on a link with carrier. */
+    /* One of the host's replication addresses is on a link with carrier. */
     {
         .id = "host-link-down",
         .topic = "replication",
@@ -140,7 +140,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .action = "check its cable, and replication_address in kemari.conf",
     },
     /*
-     * The primary's and the standby's nodes reach its [replication
+     * The primary's and the standby's nodes reach the host's [replication
      * ports](install.md#ports) at one of its addresses.
      */
     {
@@ -164,7 +164,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .cause = "the storage of a VM's files does not answer",
         .action = "check its mounts",
     },
-    /* It has the images that `kemarictl provision` creates. */
+    /* The host has the images that `kemarictl provision` creates. */
     {
         .id = "image-missing",
         .topic = "storage",
@@ -176,7 +176,8 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .advice = KMR_CTL_ADVICE_PROVISION,
     },
     /*
-     * It has the VM's other files and devices, and what `kemari-reserve` needs.
+     * The host has the VM's other files and devices, and what `kemari-reserve`
+     * needs.
      */
     {
         .id = "file-missing",
@@ -188,7 +189,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .cause = "{vm} cannot run here without {name}",
         .action = "provide it on this node",
     },
-    /* It has a valid `config` file, if the resource uses one. */
+    /* The host has a valid `config` file, if the resource uses one. */
     {
         .id = "config-missing",
         .topic = "resources",
@@ -199,7 +200,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hosts[] = {
         .cause = "{vm} cannot boot here",
         .action = "provide a valid {name} that only root can write",
     },
-    /* It has the guest's bridges, and they are up. */
+    /* The host has the guest's bridges, and they are up. */
     {
         .id = "bridge-missing",
         .topic = "network",

@@ -141,7 +141,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hypervisor[] = {
                  "no emulator",
         .action = "every domain must name a patched QEMU in <emulator>",
     },
-    /* AppArmor does not let libvirtd run it. */
+    /* AppArmor does not let libvirtd run the emulator. */
     {
         .id = "emulator-confined",
         .topic = "emulator",
@@ -153,7 +153,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_hypervisor[] = {
                   "{command}",
         .command = "systemctl reload apparmor",
     },
-    /* Debian has newer fixes for its QEMU release. */
+    /* Debian has newer fixes for the emulator's QEMU release. */
     {
         .id = "emulator-unpatched",
         .topic = "emulator",

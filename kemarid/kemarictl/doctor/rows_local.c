@@ -69,7 +69,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_local[] = {
         .cause = "no kemarid is running on this node",
         .command = "systemctl start kemarid",
     },
-    /* It does not answer. */
+    /* This node's kemarid does not answer. */
     {
         .id = "kemarid-silent",
         .topic = "kemarid",
@@ -78,7 +78,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_local[] = {
         .cause = "{value}",
         .command = "systemctl restart kemarid",
     },
-    /* You may not ask it. */
+    /* You may not query kemarid. */
     {
         .id = "no-access",
         .topic = "kemarid",
@@ -98,7 +98,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_local[] = {
                   "run: {command}",
         .command = "systemctl enable --now kemari-overview",
     },
-    /* It is over ten seconds old. */
+    /* The published overview is over ten seconds old. */
     {
         .id = "overview-stale",
         .topic = "kemarid",

@@ -101,7 +101,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_mtu[] = {
         .action = "set the same MTU on both nodes and on the switch ports "
                   "between them",
     },
-    /* That node does not answer pings. */
+    /* Another node does not answer pings. */
     {
         .id = "mtu-untested",
         .topic = "MTU",

@@ -95,7 +95,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_network[] = {
         .cause = "no NIC has the address {name}",
         .action = "set replication_address in [node] of kemari.conf",
     },
-    /* That NIC has less than 1 Gbit/s. */
+    /* A replication NIC has less than 1 Gbit/s. */
     {
         .id = "link-slow",
         .topic = "replication",

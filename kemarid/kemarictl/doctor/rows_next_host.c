@@ -275,7 +275,7 @@ static void check_next_standby(struct kmr_ctl_facts *facts,
 }
 
 const struct kmr_ctl_condition kmr_ctl_rows_next_host[] = {
-    /* Pacemaker runs an instance of the resource there. */
+    /* Pacemaker runs an instance of the resource on the host. */
     {
         .id = "instance-missing",
         .topic = "resources",
@@ -286,7 +286,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_next_host[] = {
         .action = "see in `pcs status` whether it is starting, unmanaged or "
                   "banned; a lasting ban needs resource-discovery=never",
     },
-    /* Its replica can be opened, and may be overwritten. */
+    /* The host's replica can be opened, and may be overwritten. */
     {
         .id = "replica-unusable",
         .topic = "storage",
@@ -298,7 +298,9 @@ const struct kmr_ctl_condition kmr_ctl_rows_next_host[] = {
         .advice = KMR_CTL_ADVICE_PROVISION,
         .at = "{node}",
     },
-    /* Its [read-only images](vms.md#read-only-images) equal the guest's. */
+    /*
+     * The host's [read-only images](vms.md#read-only-images) equal the guest's.
+     */
     {
         .id = "image-differs",
         .topic = "storage",
@@ -311,7 +313,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_next_host[] = {
                   "{command}",
         .advice = KMR_CTL_ADVICE_PROVISION,
     },
-    /* It has the memory for a standby. */
+    /* The host has the memory for a standby. */
     {
         .id = "memory-short",
         .topic = "memory",
@@ -322,7 +324,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_next_host[] = {
         .action = "stop a guest or a program there, add memory or a host, or "
                   "overcommit it with vm_memory_mib",
     },
-    /* For `adopt`, this host and another one meet these rows. */
+    /* For `adopt`, this host and another one can run the VM. */
     {
         .id = "no-first-standby",
         .topic = "nodes",
@@ -333,7 +335,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_next_host[] = {
         .cause = "a VM needs this host and another one; {name}: {value}",
         .action = "{wanted}",
     },
-    /* A third host meets them, so that a new standby follows a takeover. */
+    /* A third host can run the VM, so that a new standby follows a takeover. */
     {
         .id = "no-next-standby",
         .topic = "nodes",

@@ -119,7 +119,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_nodes[] = {
         .cause = "cannot resolve {name}, which replication or a disk needs",
         .action = "add it to /etc/hosts",
     },
-    /* They are in `/etc/hosts`. */
+    /* Replication addresses and disk servers are named in `/etc/hosts`. */
     {
         .id = "name-needs-dns",
         .topic = "names",

@@ -87,7 +87,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_operations[] = {
         .action = "{name}",
         .advice = KMR_CTL_ADVICE_FINISH,
     },
-    /* One is running. */
+    /* An operation on the VM is running. */
     {
         .id = "operation-running",
         .topic = "operations",

@@ -267,7 +267,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_pacemaker[] = {
                  "nor recovers a node",
         .command = "pcs property set maintenance-mode=false",
     },
-    /* That property is false. */
+    /* `stop-all-resources` is false. */
     {
         .id = "stop-all-resources",
         .topic = "pacemaker",
@@ -291,7 +291,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_pacemaker[] = {
                   "run: {command}",
         .command = "pcs resource refresh {name}",
     },
-    /* That option is at most 1. Otherwise each promote fails. */
+    /* `promoted-max` is at most 1. Otherwise each promote fails. */
     {
         .id = "promoted-max",
         .topic = "resources",

@@ -162,7 +162,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_peers[] = {
         .action = "run corosync-keygen and copy /etc/corosync/authkey to all "
                   "nodes, or allow clear text with tls = no in kemari.conf",
     },
-    /* That file is the same on all nodes. */
+    /* Corosync's key file is the same on all nodes. */
     {
         .id = "key-differs",
         .topic = "encryption",
@@ -203,7 +203,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_peers[] = {
     },
     /*
      * While a VM runs, each node gets the others' heartbeats on Corosync's
-     * first two links. A node with Kemari 0.3 does not tell what it gets.
+     * first two links.
      */
     {
         .id = "heartbeats-missing",

@@ -129,7 +129,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_protection[] = {
         .action = "to resume it now, run: {command}",
         .advice = KMR_CTL_ADVICE_PROTECT,
     },
-    /* It [gets no standby](recovery.md#a-vm-gets-no-standby). */
+    /* The VM [gets no standby](recovery.md#a-vm-gets-no-standby). */
     {
         .id = "standby-missing",
         .topic = "guests",
@@ -180,7 +180,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_protection[] = {
         .cause = "{value}",
         .action = "repair that bridge or uplink",
     },
-    /* That network ends at the host, as with NAT. */
+    /* The guest's network ends at the host, as with NAT. */
     {
         .id = "network-host-only",
         .topic = "network",
@@ -193,7 +193,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_protection[] = {
         .cause = "{value}",
         .action = "use a bridge to the LAN",
     },
-    /* That network [has no probes](monitoring.md#the-guests-network). */
+    /* The guest's network [has no probes](monitoring.md#the-guests-network). */
     {
         .id = "network-unchecked",
         .topic = "network",

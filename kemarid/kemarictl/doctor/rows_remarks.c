@@ -100,7 +100,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_remarks[] = {
         .action = "to boot it, run: {command}",
         .advice = KMR_CTL_ADVICE_START,
     },
-    /* It has not shut down yet. */
+    /* The guest has not shut down yet. */
     {
         .id = "guest-stopping",
         .topic = "guests",

@@ -186,7 +186,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_reports[] = {
         .cause = "the QEMU versions differ ({value})",
         .action = "install the same kemari-qemu on all nodes",
     },
-    /* Their `config` files for one resource differ. */
+    /* The hosts' `config` files for one resource differ. */
     {
         .id = "configs-differ",
         .topic = "resources",
@@ -196,7 +196,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_reports[] = {
             "the XML files of {name} describe different machines ({value})",
         .action = "make them equal, except for the images of replicated disks",
     },
-    /* Their CPUs differ. */
+    /* The hosts' CPUs differ. */
     {
         .id = "cpus-differ",
         .topic = "processors",

@@ -228,7 +228,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
         .cause = "{name} cannot boot, because no VM of that name is defined",
         .action = "run: kemarictl define FILE",
     },
-    /* It has replicated disks, but is no promotable clone. */
+    /* A resource has replicated disks, but is no promotable clone. */
     {
         .id = "resource-not-promotable",
         .topic = "resources",
@@ -236,7 +236,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
         .cause = "{name} has replicated disks, but is not promotable",
         .advice = KMR_CTL_ADVICE_PROTECT,
     },
-    /* It has no monitor for the guest. */
+    /* A resource has no monitor for the guest. */
     {
         .id = "monitor-missing",
         .topic = "resources",
@@ -245,7 +245,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
         .cause = "Pacemaker does not monitor the guest of {name}",
         .action = "add the operations in " CRMSH_PAGE,
     },
-    /* It has no timeout for the shutdown. */
+    /* A resource has no timeout for the shutdown. */
     {
         .id = "timeout-missing",
         .topic = "resources",
@@ -254,7 +254,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
                  "to shut down",
         .action = "add the operations in " CRMSH_PAGE,
     },
-    /* Its demote or stop has another `on-fail` than `block`. */
+    /* A resource's demote or stop has another `on-fail` than `block`. */
     {
         .id = "on-fail-set",
         .topic = "resources",
@@ -263,7 +263,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
                  "before the guest has left",
         .command = "pcs resource update {name} {wanted}",
     },
-    /* Its `kemari-migration` is unknown. */
+    /* A resource's `kemari-migration` is unknown. */
     {
         .id = "migration-invalid",
         .topic = "resources",
@@ -273,8 +273,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
         .action = "use auto, precopy, postcopy or hybrid",
     },
     /*
-     * It asks for post-copy, which only a plain resource with shared disks can
-     * use.
+     * A resource asks for post-copy, but is promotable or has replicated disks.
      */
     {
         .id = "postcopy-impossible",
@@ -292,7 +291,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
             "{name} asks for post-copy, but this node restricts userfaultfd",
         .action = "set the sysctl vm.unprivileged_userfaultfd=1 on every host",
     },
-    /* Its clone lacks an option of ocf_kemari_vm(7). */
+    /* A VM's clone lacks an option of ocf_kemari_vm(7). */
     {
         .id = "clone-options-missing",
         .topic = "resources",
@@ -301,7 +300,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_resources[] = {
         .cause = "Pacemaker may move or stop {name} needlessly",
         .command = "pcs resource meta {name} {wanted}",
     },
-    /* It is promotable and has a utilization, which Pacemaker uses. */
+    /* A promotable resource has a utilization, which counts on every host. */
     {
         .id = "clone-utilization",
         .topic = "resources",

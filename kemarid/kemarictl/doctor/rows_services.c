@@ -178,7 +178,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_services[] = {
         .cause = "the hardware of {name} is not monitored ({value})",
         .action = "{wanted}",
     },
-    /* It watches that of each online node. */
+    /* `kemari-mced` watches each online node. */
     {
         .id = "nodes-online",
         .topic = "nodes",
@@ -213,7 +213,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_services[] = {
         .action = "{wanted}run: {command}",
         .command = "pcs cluster config update crypto cipher=aes256 hash=sha256",
     },
-    /* Corosync does not tell. */
+    /* Corosync does not report its cipher. */
     {
         .id = "encryption-unknown",
         .topic = "encryption",

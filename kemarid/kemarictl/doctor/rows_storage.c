@@ -108,7 +108,7 @@ static void check_files(struct kmr_ctl_facts *facts)
 }
 
 const struct kmr_ctl_condition kmr_ctl_rows_storage[] = {
-    /* That of an image, or of `/var/lib/kemari`, is 90 % full. */
+    /* The file system of an image, or of `/var/lib/kemari`, is 90 % full. */
     {
         .id = "file-system-full",
         .topic = "storage",
@@ -118,7 +118,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_storage[] = {
                  "one stops guests",
         .action = "free some space",
     },
-    /* So is the thin pool of a volume. */
+    /* A volume's thin pool is 90 % full. */
     {
         .id = "pool-full",
         .topic = "storage",
@@ -126,7 +126,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_storage[] = {
         .cause = "{value}, and a full one stops guests",
         .action = "extend it with lvextend",
     },
-    /* That pool queues writes when it is full. */
+    /* A thin pool queues writes when it is full. */
     {
         .id = "pool-queues",
         .topic = "storage",
@@ -135,7 +135,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_storage[] = {
                  "minute before they move",
         .command = "lvchange --errorwhenfull y {name}",
     },
-    /* It would corrupt a replica. */
+    /* A thin pool would corrupt a replica. */
     {
         .id = "pool-unsafe",
         .topic = "storage",

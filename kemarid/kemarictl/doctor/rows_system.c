@@ -79,7 +79,7 @@ const struct kmr_ctl_condition kmr_ctl_rows_system[] = {
         .action = "add \"corosync\"; \"pacemaker\"; \"libvirt\"; to "
                   "Unattended-Upgrade::Package-Blacklist",
     },
-    /* It may reboot the node. */
+    /* unattended-upgrades may reboot the node. */
     {
         .id = "updates-reboot",
         .topic = "updates",
