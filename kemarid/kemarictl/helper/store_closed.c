@@ -2,7 +2,7 @@
 /*
  * Inspects and accepts the images of a replica that no QEMU uses. A stamp is a
  * hash of an image's file attributes, and the history has the last recorded
- * ones. To inspect is to compare them, and to accept is to record them anew.
+ * ones. To inspect is to compare them, and to accept is to record them again.
  */
 #include <errno.h>
 #include <fcntl.h>
