@@ -100,9 +100,9 @@ def test_only_the_origin_takes_over_the_images_of_another_vm(cluster):
 
 def test_enabled_vm_no_longer_needs_its_origin(cluster):
     cluster.kemarid.pairs["vm0"]["replicated_disks"] = {"current": ["node2"]}
-    CIB.write_text(CIB.read_text().replace('"Stopped"', '"Started"'))
     run("/usr/sbin/crm_standby", "--node=node1", "--update=on")
     interrupt_creation("vm0")
+    CIB.write_text(CIB.read_text().replace('"Stopped"', '"Started"'))
     dry_run("start", "vm0")
 
 
