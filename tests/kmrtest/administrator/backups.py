@@ -69,7 +69,10 @@ class Backups:
             self._check_pruning(step, now, gone, preview)
         if step.name == "restore":
             self._follow_undo_points(step, before, new, resumes or outdated)
-            self._follow_restore(step, before, resumes, preview, result)
+            # The restore overwrites this site's data, and not the newest.
+            states = ([before.data_on(step.node)] if outdated
+                      else self.model.allowed)
+            self._follow_restore(step, states, resumes, preview, result)
         elif step.kind == "backup --run" and result.status == 0:
             self._check_export(step, result.output)
         if step.name in ("backup", "restore"):
@@ -103,7 +106,8 @@ class Backups:
                 f"{model.allowed}")
             model.backups[self.store / name] = content
 
-    def _follow_restore(self, step, before, resumes, preview, result):
+    def _follow_restore(self, step, states, resumes, preview, result):
+        """The disks had one of the `states` before the step."""
         model, undoes = self.model, step.has("--undo")
         shown = re.search(r"backup (\S+) is intact",
                           preview.output if preview else "")
@@ -117,7 +121,7 @@ class Backups:
             if not resumes:
                 # A restore that has failed may not have changed anything.
                 self.undo = self.undo * bool(result.status) + [
-                    dict(state) for state in model.allowed]
+                    dict(state) for state in states]
 
     def _check_export(self, step, output):
         saved = self.model.backups[self.store / self._chosen(step)]
