@@ -139,7 +139,8 @@ def test_boot_needs_a_majority_of_the_voters(cluster):
 
 
 def test_lost_replica_is_no_alternative_to_a_changed_one(cluster):
-    for loss in "empty", "unusable", "half_restored":
+    # If only one of its disks was emptied, no flag of the replica is set.
+    for loss in "empty", "unusable", "half_restored", "no_flag":
         cluster.kemarid.pairs["vm0"]["replicated_disks"] = {
             "current": NODES[:2], "replicas": [
                 {"node": "node1", "text": "it was changed", "changed": True},

@@ -22,8 +22,12 @@ KMR_CTL_TASK(change, CHANGE_REQUEST, CHANGE_REPLY, .name = "changed-replica",
 
 bool kmr_ctl_changed_replica_is_lost(const struct kmr_info_replica *replica)
 {
-    return replica && (replica->unusable || replica->half_restored ||
-                       (replica->empty && !replica->intact));
+    if (!replica) {
+        return false;
+    }
+    /* kemarid boots only an intact replica, whatever the damage is. */
+    return replica->unusable || replica->half_restored ||
+           !(replica->intact || replica->changed || replica->open);
 }
 
 /* Returns what the status of `vm` says about the replica on `node`. */
