@@ -325,6 +325,10 @@ static kmr_err finish(struct kmr_ctl_operation *op)
         return kmr_ctl_fail(-ESRCH, "%s has stopped; see `kemarictl events`",
                             vm);
     }
+    /* Someone has enabled the resource near the end of a release. */
+    if (domain.persistent && !adoption->transfer.transient) {
+        TRY(undefine(&adoption->transfer));
+    }
     kmr_ctl_transfer_tpm_end(&adoption->transfer);
     /* A kemarid that has restarted during the restore leaves it paused. */
     TRY(kmr_ctl_transfer_save_resume(vm, domain.state));

@@ -97,14 +97,16 @@ static kmr_err check_cluster(struct kmr_ctl_vm *vm)
     return kmr_ctl_vm_check_images(vm);
 }
 
+/* An interrupted `transfer` may have given libvirt the definition already. */
 static kmr_err check_domain(const struct kmr_ctl_definition *definition,
+                            const struct kmr_ctl_transfer *transfer,
                             const struct kmr_ctl_local_domain *domain)
 {
     const char *vm = definition->vm;
     bool is_config = definition->file &&
                      g_str_has_prefix(definition->file, "/etc/libvirt/qemu/");
 
-    if (domain->persistent && !is_config) {
+    if (domain->persistent && !is_config && !transfer->libvirt_xml) {
         return kmr_ctl_fail(-EEXIST,
                             "libvirt has another definition of %s; run: "
                             "virsh undefine --keep-nvram --keep-tpm %s",
@@ -262,7 +264,7 @@ static kmr_err plan(struct kmr_ctl_operation *op,
 
     TRY(check_cluster(vm));
     TRY(kmr_ctl_virtual_domain_check(vm, &former));
-    TRY(check_domain(vm->definition, domain));
+    TRY(check_domain(vm->definition, transfer, domain));
     kmr_ctl_transfer_clear(transfer);
     transfer->replicated =
         vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;

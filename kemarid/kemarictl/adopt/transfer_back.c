@@ -171,7 +171,13 @@ static kmr_err leave_cluster(struct kmr_ctl_vm *vm,
     puts("Removing the VM from the cluster");
     /* The resource takes its location constraint, the pin, with it. */
     TRY(kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_REMOVING));
-    TRY(kmr_ctl_vm_delete_resource(vm));
+    int err = kmr_ctl_vm_delete_resource(vm);
+
+    /* The usual advice is `stop`, which an unfinished transfer refuses. */
+    if (err == -EBUSY) {
+        return kmr_ctl_fail(err, "%s was enabled meanwhile", vm->name);
+    }
+    TRY(err);
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_definition_remove,
                                vm->name));
     TRY(kmr_ctl_virtual_domain_end(vm));

@@ -92,6 +92,21 @@ def test_killed_release_is_undone(domain, guest, step):
     guest.write()
 
 
+@pytest.mark.parametrize("way", ["finish", "undo"])
+def test_guest_that_boots_during_its_release(domain, guest, way):
+    domain.run("adopt")
+    guest.stop()
+    domain.interrupt("release", "virsh define")
+    admin.pcs(f"resource enable {guest.resource}")
+    guest.wait_running()
+    if way == "finish":
+        domain.run("release", 0, "is a plain libvirt domain")
+    else:
+        domain.undo()
+        assert guest.name not in pair.on("node1", "virsh", "list", "--all",
+                                         "--persistent", "--name")
+
+
 def test_release_is_given_up_without_its_node(domain, guest, lab):
     lab.discard()
     domain.run("adopt")
