@@ -401,6 +401,12 @@ def test_demotion_is_finished_where_the_data_is(cluster, now):
                                                  status=1)
 
 
+def test_removal_is_not_advised_for_a_started_vm(cluster):
+    cluster(pair())
+    assert "first run: kemarictl stop vm0; then" in advice_on_record(
+        "128\nundefine\nnode2\n\nkemarictl undefine vm0")
+
+
 @cases("now", stopped=DOWN | replicas("node1"), running=replicas("node1"))
 def test_restore_without_a_marker_follows_the_data(cluster, now):
     cluster(pair(**now))

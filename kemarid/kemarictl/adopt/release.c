@@ -84,10 +84,17 @@ static kmr_err check_cluster(struct kmr_ctl_vm *vm)
                                                      : 0)));
     TRY(kmr_ctl_release_check_site(vm));
     if (!vm->primary[0] && (vm->resource.enabled || vm->resource.active)) {
-        return kmr_ctl_fail(
-            -EBUSY,
-            "%s is neither running nor disabled; run: kemarictl stop %s",
-            vm->name, vm->name);
+        /* An unfinished transfer refuses `stop`. */
+        const char *stop =
+            vm->unfinished.kind
+                ? kmr_ctl_text("pcs resource disable %s --wait",
+                               vm->resource.clone[0] ? vm->resource.clone
+                                                     : vm->resource.id)
+                : kmr_ctl_text("kemarictl stop %s", vm->name);
+
+        return kmr_ctl_fail(-EBUSY,
+                            "%s is neither running nor disabled; run: %s",
+                            vm->name, stop);
     }
     /* Under libvirt, the guest would read old data in place of an error. */
     if (vm->pair->verify.lost_bytes > 0) {

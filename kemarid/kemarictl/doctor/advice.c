@@ -246,6 +246,9 @@ static const char *doubt_provision(const struct kmr_ctl_proposal *proposal)
 
 /* ---- The operations ---- */
 
+/* These need a stopped VM, and all nodes. */
+#define ENDS_NAME (KMR_CTL_UNFINISHED_REMOVE | KMR_CTL_UNFINISHED_RENAME)
+
 /* The record's text `all_hosts` is "true" or "" (vm/operands.h). */
 static bool needs_all_hosts(const struct kmr_ctl_unfinished *unfinished)
 {
@@ -258,8 +261,7 @@ static bool finish_needs(const struct kmr_ctl_facts *facts,
                          const char *node)
 {
     if (g_str_equal(node, kmr_ctl_unfinished_node(unfinished)) ||
-        unfinished->kind &
-            (KMR_CTL_UNFINISHED_REMOVE | KMR_CTL_UNFINISHED_RENAME)) {
+        unfinished->kind & ENDS_NAME) {
         return true;
     }
     return needs_all_hosts(unfinished) &&
@@ -298,7 +300,14 @@ static const char *doubt_finish(const struct kmr_ctl_proposal *proposal)
         }
     }
     auto command = kmr_ctl_command_find(unfinished.command);
+    bool is_started =
+        proposal->vm->primitive && (proposal->vm->wanted || *primary);
 
+    if (unfinished.kind & ENDS_NAME && is_started) {
+        return kmr_ctl_text("it was started meanwhile, so first run: kemarictl "
+                            "stop %s; then %s",
+                            unfinished.vm, proposal->action);
+    }
     if (command && (command->needs & KMR_CTL_NEEDS_GUEST) && !*primary) {
         return kmr_ctl_text(NO_GUEST "; %s", proposal->action);
     }

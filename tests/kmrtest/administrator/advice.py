@@ -75,7 +75,9 @@ def _in_status(world):
     """Returns (step, text) for each command that the status suggests."""
     first = world.nodes[0]
     if world.operations:
-        return [(_step(each["node"] or first, each[way]), "")
+        text = " ".join(each["action"] for each in world.conditions
+                        if each["id"] == "operation-unfinished")
+        return [(_step(each["node"] or first, each[way]), text)
                 for each in world.operations for way in ("finish", "undo")
                 if each.get(way)]
     if not world.has_resource:  # Only JSON and --all still show the VM.
