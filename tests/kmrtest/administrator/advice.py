@@ -72,19 +72,22 @@ def in_output(step, result, world):
 
 
 def _in_status(world):
-    """Returns (step, text) for each command that the status suggests."""
+    """Returns (step, is_next) for each command that the status suggests."""
     first = world.nodes[0]
     if world.operations:
-        text = " ".join(each["action"] for each in world.conditions
-                        if each["id"] == "operation-unfinished")
-        return [(_step(each["node"] or first, each[way]), text)
+        # The diagnosis has no command while something else must come first.
+        waits = any(each["id"] == "operation-unfinished" and not each["command"]
+                    for each in world.conditions)
+        return [(_step(each["node"] or first, each[way]),
+                 way == "undo" or not waits)
                 for each in world.operations for way in ("finish", "undo")
                 if each.get(way)]
     if not world.has_resource:  # Only JSON and --all still show the VM.
         return []
-    return [(step, text) for text in world.choices
+    return [(step, not LATER.search(text)) for text in world.choices
             for step in _commands(text, first)] + [
-        (_step(each["command_node"] or first, each["command"]), each["action"])
+        (_step(each["command_node"] or first, each["command"]),
+         not LATER.search(each["action"]))
         for each in world.conditions
         if (each["command"].startswith("kemarictl")
             or PCS_LINE.match(each["command"]))
@@ -98,5 +101,5 @@ def in_status(world):
 
 def is_in_status(step, world):
     """Tells whether the status suggests a step as the next thing to do."""
-    return any(each == Step(step.node, step.command) and not LATER.search(text)
-               for each, text in _in_status(world))
+    return any(each == Step(step.node, step.command) and is_next
+               for each, is_next in _in_status(world))
