@@ -98,7 +98,9 @@ static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
         return "it runs with replicated disks, but is defined without them";
     }
     if (lacks_voters(evidence->cluster->status, pair)) {
-        return "no majority of its voters is online; start more nodes, or their kemarids. If they are lost for good, see: kemarictl force-boot --help";
+        return "no majority of its voters is online; start more nodes, or "
+               "their kemarids. If they are lost for good, see: kemarictl "
+               "force-boot --help";
     }
     return NULL;
 }
