@@ -37,7 +37,7 @@ static void add(struct listing *listing, const char *prefix, const char *name,
         .has_rule = has_rule,
     };
 
-    for (size_t i = 0; i < listing->overriding; i++) {
+    for (size_t i = 0; listing->settings && i < listing->overriding; i++) {
         const struct kmr_ctl_former_setting *stronger = listing->settings[i];
 
         if (!stronger->has_rule && g_str_equal(stronger->key, setting.key)) {

@@ -6,8 +6,10 @@ import re
 from kmrtest.administrator.step import CONSENT, Step
 from kmrtest.administrator.world import image_at
 
+QUOTED = r"'[^'\n]*'|\\."  # Punctuation ends a command only outside of these.
 COMMAND = re.compile(
-    r"(?:[Oo]n (node\d)(?:, run)?|run|with): (kemarictl [^\n;,()`]*[\w/])")
+    r"(?:[Oo]n (node\d)(?:, run)?|run|with): "
+    rf"(kemarictl (?:{QUOTED}|[^\n;,()`'\\])*(?:{QUOTED}|[\w/]))")
 ELSEWHERE = re.compile(r"run (?:this command|the \w+) on (node\d)"
                        r"|on (node\d); run th\w+ command there")
 IN_THE_WAY = re.compile(r"(node\d): disk \w+: (\S+) has data.*"
