@@ -222,8 +222,11 @@ static kmr_err download(const char *vm, struct source source, GString *image)
     struct nvram_reply reply;
 
     do {
-        TRY(kmr_ctl_error_prefix(KMR_CTL_CALL(nvram, node, &request, &reply),
-                                 "%s: ", node));
+        int err = KMR_CTL_CALL(nvram, node, &request, &reply);
+
+        if (err) {
+            return kmr_ctl_error_prefix(err, "%s: ", node);
+        }
         g_string_append(image, reply.piece);
         request.offset = (long long)image->len;
     } while (*reply.piece &&
