@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A removal leaves nothing of its VM, and no command takes from another."""
 
+import json
 import re
 from pathlib import Path
 from xml.etree import ElementTree
@@ -32,6 +33,18 @@ def _records(vm, others, nodes, top):
     return {(node, path.name) for node in nodes
             for path in disks.live_path(node, top).rglob("*")
             if _is_of(vm, others, path.name)}
+
+
+def _kept_histories(vm, nodes, files):
+    """A history stays with the images of an earlier VM of that name."""
+    kept = set()
+    for node in nodes:
+        path = disks.live_path(node, f"/var/lib/kemari/{vm}.replica")
+        listed = json.loads(path.read_text())["images"] if path.exists() else {}
+        if any(image["kind"] == "disk" and (node, image["path"]) in files
+               for image in listed.values()):
+            kept |= {(node, path.name), (node, f"{vm}.mismatches")}
+    return kept
 
 
 def _macs(xml):
@@ -140,8 +153,9 @@ class Removal:
             left += [(node, path) for node, path in files for disk in self.disks
                      if re.fullmatch(rf"{re.escape(disk.path)}(\.[a-z].*)?",
                                      path)]
+            kept = _kept_histories(vm, world.nodes, files)
             for top in "/var/lib/kemari", "/run/kemari":
-                left += _records(vm, others, world.nodes, top)
+                left += _records(vm, others, world.nodes, top) - kept
             left += [each["name"] for each in world.status["pairs"]
                      if each["name"] == vm]
         return left
