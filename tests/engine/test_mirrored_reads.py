@@ -198,6 +198,20 @@ def test_replica_that_hangs_costs_only_bandwidth(vm, standby_disk):
     assert vm.read([(IN, 10 * MIB, MIB)]) < MIB // 10
 
 
+def test_repeated_read_is_no_stall(vm, standby_disk):
+    """Each query finds a read of the same sectors in progress."""
+    vm.pair()
+    standby_disk.set_rule(ON_READ + HANG)
+    for mib in 1, 2:
+        vm.submit((IN, 0, MIB))
+        standby_disk.wait_hung()
+        progress = vm.standby.machine.command("query-kemari-progress")
+        assert "stalled-disk" not in progress
+        standby_disk.resume()
+        vm.wait_done()
+        poll("the verdict", lambda: vm.count("mirrored") == mib * MIB)
+
+
 @pytest.mark.parametrize("fmt", ["raw", "qcow2"])
 def test_takeover_needs_no_hung_read(qemu, fmt):
     vm = SlowVm(qemu, fmt=fmt)

@@ -8,6 +8,7 @@
 #include "block/aio.h"
 #include "qapi/error.h"
 #include "qemu/main-loop.h"
+#include "system/block-backend.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/heartbeat.h"
 #include "migration/kemari/stream/read-orders.h"
@@ -19,14 +20,32 @@
 static EventNotifier finished;
 static KemariReader reader;
 
+static bool coroutine_fn read_replica(KemariMirrored *read)
+{
+    KemariDisk *disk = kemari_disks.disk[read->disk];
+    QEMUIOVector qiov = QEMU_IOVEC_INIT_BUF(qiov, read->data, read->bytes);
+    BlkOp op = { BLK_OP_READ, read->offset, read->bytes, &qiov };
+    BlockAcctCookie cookie;
+
+    if (!disk->blk) {
+        return false;
+    }
+    /* Without this count, a repeated read would look like a stall. */
+    block_acct_start(blk_get_stats(disk->blk), &cookie, read->bytes,
+                     BLOCK_ACCT_READ);
+    if (kemari_disk_submit(disk, &op) < 0 || !disk->blk) {
+        return false;
+    }
+    block_acct_done(blk_get_stats(disk->blk), &cookie);
+    return true;
+}
+
 static void coroutine_fn run_read(void *opaque)
 {
     g_autoptr(KemariMirrored) read = opaque;
     g_autoptr(KemariGmac) gmac = kemari_gmac_new(read->key);
-    QEMUIOVector qiov = QEMU_IOVEC_INIT_BUF(qiov, read->data, read->bytes);
-    BlkOp op = { BLK_OP_READ, read->offset, read->bytes, &qiov };
 
-    read->ok = kemari_disk_submit(kemari_disks.disk[read->disk], &op) >= 0;
+    read->ok = read_replica(read);
     read->has_gmac = read->ok &&
                      kemari_gmac_compute(gmac, read->offset, read->data,
                                          read->bytes, read->gmac);
