@@ -10,7 +10,7 @@ import os
 import pytest
 
 from kmrtest.engine import image, link, tls
-from kmrtest.engine.faulty_disk import FAIL, HANG, ScriptedDisk
+from kmrtest.engine.faulty_disk import FAIL, HANG, ScriptedDisk, SlowDisk
 from kmrtest.engine.machine import assert_same_memory
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import (BUFFER, BUFFERS, HEADERS, IN, KIB, MIB,
@@ -196,6 +196,22 @@ def test_replica_that_hangs_costs_only_bandwidth(vm, standby_disk):
     poll("a trial load", lambda:
          vm.standby.machine.kemari()["trial-us"]["count"] > trials)
     assert vm.read([(IN, 10 * MIB, MIB)]) < MIB // 10
+
+
+@pytest.mark.parametrize("writes", [1, 0], ids=["write", "handover"])
+def test_reads_do_not_clog_a_slow_replica(qemu, writes):
+    """The guest does not wait for that replica, which would need 11 s."""
+    vm = SlowVm(qemu, memory_mib=64)
+    with SlowDisk.attach(vm.other, 200):
+        vm.pair(timeout_ms=6000)
+        vm.complete(*((IN, i * 256 * KIB, 32 * KIB) for i in range(56)))
+        for _ in range(writes):
+            vm.complete((OUT, 0, 4 * KIB))
+            vm.flush()
+            vm.wait_committed()
+        vm.command(vm.primary, "handover")
+        event = vm.primary.machine.wait_state("holding", "handed-over")
+        assert event["state"] == "handed-over", event["reason"]
 
 
 def test_repeated_read_is_no_stall(vm, standby_disk):

@@ -71,6 +71,14 @@ class FailingDisk(_Server):
         self._flag.unlink()
 
 
+class SlowDisk(_Server):
+    """Serves one request at a time, and needs `read_ms` for each read."""
+
+    def __init__(self, path, read_ms):
+        super().__init__(path, "--filter=noparallel", "--filter=delay", "file",
+                         path, f"rdelay={read_ms}ms")
+
+
 class ScriptedDisk(_Server):
     """Runs a rule before each request.
 

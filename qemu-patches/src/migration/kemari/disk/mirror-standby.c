@@ -16,9 +16,22 @@
 #include "disk-io.h"
 #include "mirror-standby.h"
 
+/*
+ * The guest does not wait for a slow standby, so its reads could pile up here.
+ * On the disk, they would delay the writes that output waits for.  So only a
+ * few run at a time, and a read fails if its turn comes too late.  The primary
+ * then pauses (mirror-policy.h).
+ */
+#define MAX_RUNNING 8
+#define MAX_QUEUED_US 100000
+
 /* A process is a standby only once.  A read may outlast that, so these stay. */
 static EventNotifier finished;
 static KemariReader reader;
+
+/* Private to the main loop */
+static unsigned n_running;
+static CoQueue queued;
 
 static bool coroutine_fn read_replica(KemariMirrored *read)
 {
@@ -44,8 +57,17 @@ static void coroutine_fn run_read(void *opaque)
 {
     g_autoptr(KemariMirrored) read = opaque;
     g_autoptr(KemariGmac) gmac = kemari_gmac_new(read->key);
+    int64_t end_us = g_get_monotonic_time() + MAX_QUEUED_US;
+    bool late = false;
 
-    read->ok = read_replica(read);
+    while (n_running == MAX_RUNNING) {
+        qemu_co_queue_wait(&queued, NULL);
+        late = g_get_monotonic_time() >= end_us;
+    }
+    n_running++;
+    read->ok = !late && read_replica(read);
+    n_running--;
+    qemu_co_queue_next(&queued);
     read->has_gmac = read->ok &&
                      kemari_gmac_compute(gmac, read->offset, read->data,
                                          read->bytes, read->gmac);
@@ -69,6 +91,7 @@ bool kemari_mirror_standby_begin(Error **errp)
         error_setg_errno(errp, -ret, "cannot prepare mirrored reads");
         return false;
     }
+    qemu_co_queue_init(&queued);
     sizes = g_new(int64_t, kemari_disks.n);
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         sizes[i] = kemari_disks.disk[i]->size;
