@@ -8,8 +8,8 @@ from kmrtest.engine import balloon
 from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm, keep_for
 from kmrtest.engine.machine import PAGE, assert_same_memory
 from kmrtest.engine.qtest import poll
-from kmrtest.engine.replicated import (BLOCK, MIB, OUT, REGION, Vm, fill,
-                                       two_nodes)
+from kmrtest.engine.replicated import (BLOCK, BUFFERS, IN, MIB, OUT, REGION,
+                                       Vm, fill, two_nodes)
 from kmrtest.engine.spare import SpareVm
 from kmrtest.qmp import QemuError
 
@@ -65,6 +65,21 @@ def test_guest_moves_to_release_0_3_0_and_back(qemu):
         else:
             vm.hand_over()
             vm.protect(vm.free_node())
+
+
+def test_standby_of_0_3_0_takes_bulk_data(qemu):
+    """It has no dictionary and repeats no read, but knows a zeroed page."""
+    a, b = two_nodes(qemu)
+    fill(a, 0, 4 * MIB)
+    vm = Vm(a)
+    qemu.emulator = build.release_emulator("0.3.0")
+    vm.protect(b)
+    vm.wait_committed()
+    vm.complete((IN, 0, MIB), (IN, 0, MIB), (IN, 2 * MIB, MIB))
+    vm.wait_committed()
+    a.bus("memset", BUFFERS, MIB, 0)
+    vm.wait_committed()
+    assert_same_memory(a.machine, b.machine, a.memory_mib)
 
 
 def test_standby_of_0_3_0_is_not_checked(qemu):

@@ -6,6 +6,7 @@ takeover has that data too.
 """
 
 import os
+import random
 
 import pytest
 
@@ -13,8 +14,9 @@ from kmrtest.engine import image, link, tls
 from kmrtest.engine.faulty_disk import FAIL, HANG, ScriptedDisk, SlowDisk
 from kmrtest.engine.machine import assert_same_memory
 from kmrtest.engine.qtest import poll
-from kmrtest.engine.replicated import (BUFFER, BUFFERS, HEADERS, IN, KIB, MIB,
-                                       OUT, SECTOR, Vm, fill, two_nodes)
+from kmrtest.engine.replicated import (BUFFER, BUFFERS, DISCARD, HEADERS, IN,
+                                       KIB, MIB, OUT, SECTOR, ZEROES, Vm, fill,
+                                       two_nodes)
 
 pytestmark = [pytest.mark.parallel, pytest.mark.ci]
 
@@ -168,6 +170,33 @@ def test_read_that_overtakes_a_write_gets_the_new_data(vm):
     assert vm.count("dropped")
 
 
+def test_overlapping_requests(qemu, seed):
+    rng = random.Random(seed)
+    vm = SlowVm(qemu, ",iothread=io", fmt="qcow2")
+    vm.pair(interval_ms=5, max_in_flight=4, trial_ms=100)
+    for _ in range(8):
+        vm.complete(*((rng.choice((IN, IN, IN, OUT, ZEROES, DISCARD)),
+                       rng.randrange(0, MIB, SECTOR),
+                       rng.randrange(32 * KIB, 256 * KIB, SECTOR))
+                      for _ in range(8)))
+        vm.complete((OUT, rng.randrange(0, MIB, SECTOR), 64 * KIB),
+                    source=BUFFERS + rng.randrange(32 * KIB))
+    vm.assert_in_sync()
+    assert_same_memory(vm.primary.machine, vm.standby.machine, 16)
+    assert vm.count("mirrored") + vm.count("dropped")
+
+
+def test_grown_part_of_a_disk_is_mirrored(vm):
+    vm.pair()
+    vm.lose_standby()
+    vm.wait_unpaired()
+    vm.primary.machine.command("block_resize", node_name="d", size=DISK + MIB)
+    os.truncate(vm.other.path, DISK + MIB)
+    vm.pair()
+    vm.read([(IN, DISK - MIB, 2 * MIB)])
+    assert vm.count("mirrored") == 2 * MIB
+
+
 def test_replica_that_fails_costs_only_bandwidth(vm, standby_disk):
     vm.pair()
     standby_disk.set_rule(ON_READ + FAIL)
@@ -295,6 +324,16 @@ def test_waiting_read_survives_the_standby(vm, standby_disk):
     standby_disk.set_rule("")
     vm.pair()
     assert vm.read([(IN, 8 * MIB, MIB)]) < MIB // 10
+
+
+def test_device_reset_needs_no_answer(qemu):
+    vm = SlowVm(qemu, ",iothread=io")
+    vm.pair()
+    vm.standby.machine.freeze()
+    vm.submit(*READS)
+    vm.reset()
+    vm.standby.machine.thaw()
+    vm.read()
 
 
 def test_error_of_the_primary_reaches_the_guest(vm):
