@@ -213,6 +213,24 @@ def test_forwarded_backup_credits_its_user(cluster):
     assert re.search(r"daemon ran on \S+: kemarictl backup vm0 /none$", event)
 
 
+def test_forwarded_backup_survives_the_loss_of_its_last_reply(cluster):
+    on_task, lost = cluster.kemarid.on_task, []
+
+    def lose_status(message):
+        answer = on_task(message)
+        if lost or r'\"status\"' not in answer[1]:
+            return answer
+        lost.append(answer)
+        return 0, '{"nodes": {"node2": null}}', ""
+
+    cluster.kemarid.pairs["vm0"] = {"replicated_disks": {
+        "current": ["node2"], "replicas": [{"node": "node2", "intact": True}]}}
+    cluster.kemarid.on_task = lose_status
+    text = kemarictl("backup", "vm0", "/none", status=1)
+    assert lost and "no known result" not in text
+    assert not list(Path("/run/kemari").glob("forward-*"))
+
+
 def test_restore_stops_no_other_vm(cluster):
     kemarictl("backup", "vm0", SHARED)
     colocate()

@@ -159,8 +159,12 @@ def forward(*arguments):
             name: len(data) for name, data in output.items()})["out"])
         for name in output:
             output[name] += base64.b64decode(reply[name])
+    # The last reply may get lost, so that the caller asks again.
+    assert reply == json.loads(task(**{
+        name: len(data) for name, data in output.items()})["out"])
+    task(done=True)
     assert not os.listdir("/run/kemari")
-    assert task()["error"] == "it was killed"
+    assert "no trace of it" in task()["error"]
     return reply["status"], output["stdout"], output["stderr"]
 
 
@@ -178,6 +182,14 @@ def test_forwarded_command_keeps_its_words_output_and_status(store,
     monkeypatch.setenv("PATH", "/run", prepend=os.pathsep)
     monkeypatch.setenv("INVOCATION_ID", "1")
     assert forward("--label=${HOME}")[1].endswith(b" --label=$${HOME}\n")
+
+
+def test_forwarded_backup_without_a_supervisor_was_killed(isolated):
+    request = {"id": str(uuid.uuid4())}
+    Path(f"/run/kemari/forward-{request['id']}").mkdir(parents=True)
+    assert "it was killed" in kemarictl("node-task", "node1", input=json.dumps(
+        {"task": "forward", "request": request}))
+    assert not os.listdir("/run/kemari")
 
 
 @cases("options, text",

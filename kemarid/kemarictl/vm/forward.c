@@ -30,6 +30,7 @@
     X(id, TEXT)                                                           \
     OPTIONAL(args, TEXTS)  /* Only the first request has these. */        \
     OPTIONAL(author, TEXT) /* Release 0.3 would refuse it among them. */  \
+    OPTIONAL(done, BOOL)   /* The caller has got the exit status. */      \
     X(stdout, INT)         /* the bytes that the caller has got so far */ \
     X(stderr, INT)
 #define FORWARD_REPLY(X, OPTIONAL)                                            \
@@ -145,6 +146,7 @@ static const char **list_args(const struct forward_request *request)
 /*
  * The first request starts the backup. Each further one gets the next output,
  * or the exit status once all output is fetched, or nothing after QUIET_MS.
+ * Any reply can get lost, so the results stay until the caller is `done`.
  */
 static kmr_err forward_run(const struct forward_request *request,
                            struct forward_reply *reply)
@@ -160,6 +162,10 @@ static kmr_err forward_run(const struct forward_request *request,
     if (request->has_args) {
         return start_supervisor(path, list_args(request));
     }
+    if (request->has_done) {
+        kmr_ctl_root_dir_remove(KMR_CTL_RUN_DIR, name);
+        return 0;
+    }
     while (kmr_ctl_wait_next(&wait)) {
         /*
          * These are read before the output. So if they show that the backup has
@@ -173,13 +179,17 @@ static kmr_err forward_run(const struct forward_request *request,
         if (*reply->stdout || *reply->stderr) {
             return 0;
         }
-        if (status || !alive) {
-            kmr_ctl_root_dir_remove(KMR_CTL_RUN_DIR, name);
-            if (!status) {
-                return kmr_ctl_fail(-ESRCH, "it was killed");
-            }
+        if (status) {
             KMR_INFO_SET(reply, status, g_ascii_strtoll(status, NULL, 10));
             return 0;
+        }
+        /* LINGER_MS has passed, or the node has rebooted. */
+        if (access(path, F_OK) != 0) {
+            return kmr_ctl_fail(-ESRCH, "that node has no trace of it");
+        }
+        if (!alive) {
+            kmr_ctl_root_dir_remove(KMR_CTL_RUN_DIR, name);
+            return kmr_ctl_fail(-ESRCH, "it was killed");
         }
     }
     return 0;
@@ -204,7 +214,7 @@ static kmr_err follow(const char *node, const char *id, int *ret_status)
     struct forward_request request = { .id = id };
     int err = 0;
 
-    /* -ESRCH says that the backup was killed. Any other error is retried. */
+    /* -ESRCH says that no result will come. Any other error is retried. */
     while (err != -ESRCH && kmr_ctl_wait_next(&wait)) {
         KMR_CTL_SCRATCH_SCOPE;
         struct forward_reply reply;
@@ -218,6 +228,8 @@ static kmr_err follow(const char *node, const char *id, int *ret_status)
         request.stderr += print_output(stderr, reply.stderr);
         if (reply.has_status) {
             *ret_status = (int)reply.status;
+            KMR_INFO_SET(&request, done, true);
+            QUIETLY(KMR_CTL_CALL(forward, node, &request, NULL));
             return 0;
         }
     }
