@@ -12,8 +12,8 @@ from xml.etree import ElementTree
 import pytest
 
 from kmrtest import build
-from kmrtest.component import (PID_FILE, TIMEOUT, cases, program, run,
-                               write_pid_file)
+from kmrtest.component import (PID_FILE, TIMEOUT, cases, mount_tmpfs, program,
+                               run, write_pid_file)
 from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
@@ -345,3 +345,25 @@ def test_pacemaker_stops_no_qemu_without_a_request(agent, defined, on_node1,
         "Stopped")
     agent("stop", SUCCESS, CRM_meta_on_node="node1", CRM_meta_timeout=None)
     assert process.poll() is not None
+
+
+def test_stop_is_recorded_without_free_space(agent, spawn):
+    mount_tmpfs(PID_FILE.parent, "size=4k")
+    process = spawn("sleep", "infinity")
+    write_pid_file(pid=process.pid, start=process.start_time(),
+                   want="unpromoted", alone=1)
+    before = PID_FILE.read_text()
+    run(program("kemarictl"), "resource", "stop", "vm0", "--timeout-ms=100",
+        "verdict=stay")
+    assert (PID_FILE.read_text().split()
+            == before.replace("unpromoted", "stopped").split())
+
+
+def test_unrecorded_stop_is_logged(agent, defined, on_node1, spawn, workdir):
+    """A failure would get the node fenced, with all of its guests."""
+    process = spawn("sleep", "infinity")
+    write_pid_file(pid=process.pid, start=process.start_time(), want="promoted")
+    run("mount", "--bind", "--read-only", PID_FILE, PID_FILE)
+    agent("stop", SUCCESS, CRM_meta_on_node="node1", CRM_meta_timeout=None)
+    assert process.poll() is None
+    assert "cannot record the stop" in (workdir / "agent.log").read_text()

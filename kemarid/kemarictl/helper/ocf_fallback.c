@@ -9,6 +9,7 @@
 #include "kemarictl/helper/ocf_fallback.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,6 +23,7 @@
 #include "hypervisor/qmp_client.h"
 #include "kemarictl/helper/qemu_stop.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/fd.h"
 #include "kemarictl/util/scratch.h"
 #include "state/statefile.h"
 
@@ -111,20 +113,29 @@ static void remove_pid_file(const char *vm)
 
 /*
  * Writes to the pid file that Pacemaker takes the instance for stopped,
- * although its QEMU runs on. The next kemarid reads that.
+ * although its QEMU runs on. The next kemarid reads that. The role is replaced
+ * in place, which needs no free space; blank lines make up its length. Returns
+ * 0 or -errno.
  */
-static void record_stop(const char *vm)
+static int record_stop(const char *vm)
 {
-    const char *path = kmr_ctl_text(KMR_CTL_RUN_DIR "/%s.pid", vm);
+    const char *name = kmr_ctl_text("%s.pid", vm);
     g_autofree char *text = NULL;
-    g_autoptr(GString) changed = NULL;
 
-    if (g_file_get_contents(path, &text, NULL, NULL)) {
-        changed = g_string_new(text);
-        g_string_replace(changed, "want=promoted", "want=stopped", 1);
-        g_string_replace(changed, "want=unpromoted", "want=stopped", 1);
-        g_file_set_contents(path, changed->str, -1, NULL);
+    TRY(kmr_statefile_read(KMR_CTL_RUN_DIR, name, &text));
+    g_autoptr(GString) changed = g_string_new(text);
+
+    g_string_replace(changed, "want=promoted", "want=stopped\n", 1);
+    g_string_replace(changed, "want=unpromoted", "want=stopped\n\n\n", 1);
+
+    KMR_CTL_FD_AUTO int fd =
+        open(kmr_ctl_text(KMR_CTL_RUN_DIR "/%s", name), O_WRONLY | O_CLOEXEC);
+    ssize_t bytes = fd < 0 ? -1 : write(fd, changed->str, changed->len);
+
+    if (bytes < 0) {
+        return -errno;
     }
+    return (size_t)bytes == changed->len ? 0 : -EIO;
 }
 
 int kmr_ctl_ocf_fallback_stop(const char *vm, const char *verdict,
@@ -155,9 +166,12 @@ int kmr_ctl_ocf_fallback_stop(const char *vm, const char *verdict,
             kmr_ctl_qemu_stop(&info.proc, info.instance, may_end, timeout_ms);
     }
     if (fate == KMR_CTL_QEMU_SPARED) {
-        fprintf(stderr, "%s: %s (pid %d) keeps running\n", ipc_error, vm,
-                (int)info.proc.pid);
-        record_stop(vm);
+        int err = record_stop(vm);
+
+        fprintf(stderr, "%s: %s (pid %d) keeps running%s%s\n", ipc_error, vm,
+                (int)info.proc.pid, err ? "; cannot record the stop: " : "",
+                err ? strerror(-err) : "");
+        /* A failure would get the node fenced, with all of its guests. */
         return KMR_OCF_SUCCESS;
     }
     if (fate == KMR_CTL_QEMU_SURVIVED) {
