@@ -144,6 +144,21 @@ static kmr_err start_in_libvirt(struct kmr_ctl_vm *vm,
     return 0;
 }
 
+/* Deletes the resource, if any, which was stopped before. */
+static kmr_err delete_resource(struct kmr_ctl_vm *vm)
+{
+    TRY(kmr_ctl_vm_load_parts(vm, KMR_CTL_CLUSTER_PACEMAKER));
+    auto resource = kmr_ctl_vm_resource_of(&vm->cluster, vm->name);
+
+    if (resource.active) {
+        return kmr_ctl_fail(-EBUSY, "%s %s", vm->name,
+                            resource.enabled ? "was enabled meanwhile"
+                                             : "is active in Pacemaker again");
+    }
+    return KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_delete,
+                                  vm->name);
+}
+
 static kmr_err leave_cluster(struct kmr_ctl_vm *vm,
                              struct kmr_ctl_transfer *transfer)
 {
@@ -171,13 +186,7 @@ static kmr_err leave_cluster(struct kmr_ctl_vm *vm,
     puts("Removing the VM from the cluster");
     /* The resource takes its location constraint, the pin, with it. */
     TRY(kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_REMOVING));
-    int err = kmr_ctl_vm_delete_resource(vm);
-
-    /* The usual advice is `stop`, which an unfinished transfer refuses. */
-    if (err == -EBUSY) {
-        return kmr_ctl_fail(err, "%s was enabled meanwhile", vm->name);
-    }
-    TRY(err);
+    TRY(delete_resource(vm));
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_definition_remove,
                                vm->name));
     TRY(kmr_ctl_virtual_domain_end(vm));

@@ -157,9 +157,6 @@ kmr_err kmr_ctl_vm_enable(struct kmr_ctl_vm *vm, bool enable);
 kmr_err kmr_ctl_vm_await_resource(struct kmr_ctl_vm *vm, bool running,
                                   uint32_t timeout_ms);
 
-/* Deletes the resource, if any. Returns -EBUSY if it is active. */
-kmr_err kmr_ctl_vm_delete_resource(struct kmr_ctl_vm *vm);
-
 /* Enables the resource, and waits until the guest runs. Prints the progress. */
 kmr_err kmr_ctl_vm_start(struct kmr_ctl_vm *vm);
 

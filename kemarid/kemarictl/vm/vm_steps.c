@@ -60,18 +60,6 @@ kmr_err kmr_ctl_vm_await_resource(struct kmr_ctl_vm *vm, bool running,
                         resource->failure, vm->name);
 }
 
-kmr_err kmr_ctl_vm_delete_resource(struct kmr_ctl_vm *vm)
-{
-    TRY(kmr_ctl_vm_load_parts(vm, KMR_CTL_CLUSTER_PACEMAKER));
-    if (kmr_ctl_vm_resource_of(&vm->cluster, vm->name).active) {
-        return kmr_ctl_fail(-EBUSY,
-                            "%s is still active; run: kemarictl stop %s",
-                            vm->name, vm->name);
-    }
-    return KMR_CTL_CLUSTER_CHANGE(&vm->cluster, kmr_ctl_vm_resource_delete,
-                                  vm->name);
-}
-
 /* ---- Booting and stopping ---- */
 
 /*
