@@ -8,7 +8,7 @@ from xml.sax.saxutils import quoteattr
 
 import pytest
 
-from kmrtest.component import kemarictl, mount_tmpfs, run
+from kmrtest.component import kemarictl, mount_tmpfs, program, run
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
@@ -90,3 +90,18 @@ def test_overlay_of_a_network_image_is_no_obstacle():
     run("qemu-img", "create", "-f", "qcow2", "-u", "-b", f"json:{base}",
         "-F", "raw", TOP / "images/template", "1M")
     assert not task("survey", vm="vm0")["errors"]
+
+
+def test_unreadable_image_is_told_from_an_unreadable_overlay():
+    def errors_without(name):
+        (TOP / name).chmod(0)
+        return json.loads(run(
+            "setpriv", "--bounding-set=-dac_override,-dac_read_search",
+            "--inh-caps=-all", program("kemarictl"), "node-task", "node1",
+            input=json.dumps({"task": "survey-storage",
+                              "request": {"vm": "vm0"}})))["errors"]
+
+    assert errors_without("images/disk2") == [
+        f"cannot search {TOP}/images/disk2 for an overlay: Permission denied"]
+    assert errors_without("images") == [
+        f"cannot inspect {TOP}/images/link: Permission denied"]

@@ -33,8 +33,12 @@ struct search {
     const char **obstacles;
 };
 
-/* A file that cannot be read may be an overlay, unless `err` rules that out. */
-static void note_failure(struct search *search, const char *path, int err)
+/* A file is one of the VM's images, or else it may be an overlay of one. */
+enum owner { OURS, OTHER };
+
+/* A file that cannot be read is an obstacle, unless `err` shows no image. */
+static void note_failure(struct search *search, enum owner owner,
+                         const char *path, int err)
 {
     /* The name of a base on the network may be too long for a path. */
     bool is_no_file = err == -ENOENT || err == -ENOTDIR || err == -ELOOP ||
@@ -42,18 +46,21 @@ static void note_failure(struct search *search, const char *path, int err)
 
     if (!is_no_file && err != -ENOMEDIUM && err != -EBADMSG) {
         kmr_ctl_obstacles_add(&search->obstacles,
-                              "cannot search %s for an overlay: %s", path,
-                              strerror(-err));
+                              owner == OURS
+                                  ? "cannot inspect %s: %s"
+                                  : "cannot search %s for an overlay: %s",
+                              path, strerror(-err));
     }
 }
 
 /* Returns what is equal for all names of an image, or NULL for other files. */
-static const char *identity(struct search *search, const char *path)
+static const char *identity(struct search *search, enum owner owner,
+                            const char *path)
 {
     struct stat status;
 
     if (stat(path, &status) != 0) {
-        note_failure(search, path, -errno);
+        note_failure(search, owner, path, -errno);
         return NULL;
     }
     if (S_ISREG(status.st_mode)) {
@@ -78,7 +85,7 @@ static const char *backing_of(struct search *search, const char *path)
         err = -EIO; /* The base's name could not be read. */
     }
     if (err) {
-        note_failure(search, path, err);
+        note_failure(search, OTHER, path, err);
     }
     if (err || !header.has_backing) {
         return NULL;
@@ -100,7 +107,7 @@ static void search_chain(struct search *search, const char *path,
                          const char *user)
 {
     while (path) {
-        const char *id = identity(search, path);
+        const char *id = identity(search, OTHER, path);
 
         if (!id) {
             return;
@@ -177,7 +184,7 @@ static void search_directories(struct search *search)
 
         /* A directory that cannot be read has an empty list, too. */
         if (!names[0] && access(directory, R_OK) != 0) {
-            note_failure(search, directory, -errno);
+            note_failure(search, OTHER, directory, -errno);
         }
         for (char **name = names; *name; name++) {
             g_autofree char *path = g_build_filename(directory, *name, NULL);
@@ -197,7 +204,7 @@ static bool has_entry(const char *directory, const char *name)
 /* Notes an image of the VM, and checks for a backup or a process using it. */
 static void add_image(struct search *search, const char *path)
 {
-    const char *id = identity(search, path);
+    const char *id = identity(search, OURS, path);
     g_autofree char *parent = g_path_get_dirname(path);
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image image;
