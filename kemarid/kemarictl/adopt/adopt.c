@@ -351,6 +351,19 @@ static kmr_err undo(struct kmr_ctl_operation *op)
 
 /* ---- The phases ---- */
 
+/* A resource that was enabled before its pin may have run on any node. */
+static kmr_err refuse_enabled(const struct kmr_ctl_vm *vm)
+{
+    if (vm->primary[0]) {
+        return kmr_ctl_fail(-EBUSY,
+                            "%s was enabled meanwhile, and runs on %s; to "
+                            "leave it there, run: kemarictl cancel %s",
+                            vm->name, vm->primary, vm->name);
+    }
+    return kmr_ctl_fail(-EBUSY, "%s was enabled meanwhile, so first run: %s",
+                        vm->name, kmr_ctl_transfer_stop_command(&vm->resource));
+}
+
 static kmr_err check(struct kmr_ctl_operation *op)
 {
     struct adoption *adoption = op->state;
@@ -373,6 +386,9 @@ static kmr_err check(struct kmr_ctl_operation *op)
         kmr_ctl_plan_note(&op->plan, "%s is already in the cluster.", vm->name);
         kmr_ctl_release_plan_rest(&op->plan, vm);
         return 0;
+    }
+    if (vm->unfinished.kind && vm->resource.enabled) {
+        return refuse_enabled(vm);
     }
     op->needs_node = op->defines_late = true;
     return kmr_ctl_adopt_plan(op, &adoption->transfer, &adoption->plan,

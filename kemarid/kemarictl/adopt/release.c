@@ -84,13 +84,9 @@ static kmr_err check_cluster(struct kmr_ctl_vm *vm)
                                                      : 0)));
     TRY(kmr_ctl_release_check_site(vm));
     if (!vm->primary[0] && (vm->resource.enabled || vm->resource.active)) {
-        /* An unfinished transfer refuses `stop`. */
-        const char *stop =
-            vm->unfinished.kind
-                ? kmr_ctl_text("pcs resource disable %s --wait",
-                               vm->resource.clone[0] ? vm->resource.clone
-                                                     : vm->resource.id)
-                : kmr_ctl_text("kemarictl stop %s", vm->name);
+        const char *stop = vm->unfinished.kind
+                               ? kmr_ctl_transfer_stop_command(&vm->resource)
+                               : kmr_ctl_text("kemarictl stop %s", vm->name);
 
         return kmr_ctl_fail(-EBUSY,
                             "%s is neither running nor disabled; run: %s",

@@ -267,6 +267,18 @@ static kmr_err provide(const struct kmr_ctl_vm *vm, enum old_data old_data)
     return kmr_ctl_provision(&provision);
 }
 
+/*
+ * The resource is created after the replicas. If pcs has booted the guest, they
+ * have its data, and the ownership record says which are current.
+ */
+bool kmr_ctl_create_lacks_replicas(const struct kmr_ctl_operation *op)
+{
+    const struct kmr_ctl_vm *vm = &op->vm;
+
+    return op->resuming && !vm->resource.enabled &&
+           !(vm->has_resource && vm->generation > 0);
+}
+
 kmr_err kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm)
 {
     /* The guest may have booted by now, and its hosts are complete. */

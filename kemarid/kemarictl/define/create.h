@@ -30,6 +30,12 @@ kmr_err kmr_ctl_create_check(struct kmr_ctl_operation *op,
 kmr_err kmr_ctl_create_images(const struct kmr_ctl_operation *op,
                               const struct kmr_ctl_definition *new);
 
+/*
+ * Returns true if `op` finishes a `define --start` that may not have given all
+ * hosts their replicas.
+ */
+bool kmr_ctl_create_lacks_replicas(const struct kmr_ctl_operation *op);
+
 /* Gives all hosts the files of a loaded VM that has yet to boot. */
 kmr_err kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm);
 

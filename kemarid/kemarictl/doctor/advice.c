@@ -15,6 +15,7 @@
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/schedule.h"
+#include "kemarictl/vm/transfer.h"
 #include "kemarictl/vm/unfinished.h"
 
 /* Each forecast runs Pacemaker's scheduler, which must not delay the status. */
@@ -270,6 +271,34 @@ static bool finish_needs(const struct kmr_ctl_facts *facts,
 }
 
 /*
+ * Objects if the VM of a transfer is enabled without the pin. An adoption ends
+ * in that state, too, but then libvirt no longer runs the guest.
+ */
+static const char *doubt_transfer(const struct kmr_ctl_proposal *proposal,
+                                  const struct kmr_ctl_unfinished *unfinished)
+{
+    const struct kmr_ctl_vm_facts *vm = proposal->vm;
+    const char *primary = vm->pair->primary.node;
+    bool releases = g_str_equal(unfinished->command, "release");
+
+    if (unfinished->enforced || !vm->primitive || !vm->wanted) {
+        return NULL;
+    }
+    if (!*primary && (releases || *vm->pair->unmanaged_on)) {
+        auto resource = kmr_ctl_vm_resource_parse(vm->primitive);
+
+        return kmr_ctl_text("it is enabled, so first run: %s; then %s",
+                            kmr_ctl_transfer_stop_command(&resource),
+                            proposal->action);
+    }
+    if (releases && !g_str_equal(primary, unfinished->node)) {
+        return kmr_ctl_text("the guest runs on %s, so give it up; %s", primary,
+                            proposal->action);
+    }
+    return NULL;
+}
+
+/*
  * Objects if an interrupted operation cannot be finished now. The case's
  * `action` follows, as it may name a way without the missing node or guest.
  */
@@ -287,9 +316,10 @@ static const char *doubt_finish(const struct kmr_ctl_proposal *proposal)
     if (!status->quorate) {
         return NO_QUORUM;
     }
-    /* A new VM is enabled only when its hosts are complete (create.c). */
+    /* `start` then needs no replicas; see kmr_ctl_create_lacks_replicas(). */
     if (unfinished.kind == KMR_CTL_UNFINISHED_CREATE &&
-        proposal->vm->primitive && proposal->vm->wanted) {
+        proposal->vm->primitive &&
+        (proposal->vm->wanted || proposal->vm->pair->generation > 0)) {
         KMR_CTL_OPERAND_SET(&unfinished, all_hosts, NULL);
     }
     KMR_INFO_EACH(node, facts->nodes) {
@@ -298,6 +328,9 @@ static const char *doubt_finish(const struct kmr_ctl_proposal *proposal)
             return kmr_ctl_text("%s is offline, so first start it; %s",
                                 node->name, proposal->action);
         }
+    }
+    if (unfinished.kind == KMR_CTL_UNFINISHED_TRANSFER) {
+        return doubt_transfer(proposal, &unfinished);
     }
     auto command = kmr_ctl_command_find(unfinished.command);
     bool is_started =

@@ -60,9 +60,9 @@ static kmr_err check_start(struct kmr_ctl_operation *op)
                                "%s gets a promotable resource, and boots.",
                                vm->name);
     }
-    /* An interrupted `define --start` has yet to create the other replicas. */
+    /* Until the other replicas exist, only the origin can boot. */
     const char *origin =
-        op->resuming && !vm->resource.enabled ? vm->definition->origin : NULL;
+        kmr_ctl_create_lacks_replicas(op) ? vm->definition->origin : NULL;
 
     KMR_CTL_PLAN(&op->plan, KMR_CTL_BOOT, .vm = vm->name, .node = origin,
                  .origin = g_strcmp0(origin, vm->node) != 0 ? origin : NULL);
@@ -82,7 +82,7 @@ static kmr_err start(struct kmr_ctl_operation *op)
     g_autoptr(GString) changes = g_string_new(NULL);
 
     TRY(kmr_ctl_precondition_provide(&vm->cluster));
-    if (op->resuming) {
+    if (kmr_ctl_create_lacks_replicas(op)) {
         TRY(kmr_ctl_create_replicas(vm));
     }
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, configure, vm->name, changes));

@@ -233,6 +233,13 @@ bool kmr_ctl_transfer_had_autostart(const xmlNode *config, const char *id)
         kmr_ctl_cib_meta(kmr_ctl_cib_primitive(config, id), AUTOSTART));
 }
 
+const char *kmr_ctl_transfer_stop_command(
+    const struct kmr_ctl_vm_resource *resource)
+{
+    return kmr_ctl_text("pcs resource disable %s --wait",
+                        resource->clone[0] ? resource->clone : resource->id);
+}
+
 /* Returns the node to which the VM is pinned, or "". */
 static const char *pinned_to(const xmlNode *config, const char *vm)
 {

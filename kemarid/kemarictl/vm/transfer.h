@@ -104,6 +104,13 @@ kmr_err kmr_ctl_transfer_autostart_keep(
 /* Returns that note of the primitive `id`. */
 bool kmr_ctl_transfer_had_autostart(const xmlNode *config, const char *id);
 
+/*
+ * Returns the command line that stops the VM during an unfinished transfer,
+ * which refuses `kemarictl stop`. It is a scratch value.
+ */
+const char *kmr_ctl_transfer_stop_command(
+    const struct kmr_ctl_vm_resource *resource);
+
 /* Returns true if this node has a transfer, unless that is surely obsolete. */
 bool kmr_ctl_transfer_is_active(const char *vm);
 
