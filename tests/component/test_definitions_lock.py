@@ -2,10 +2,11 @@
 """The commands that store the definitions of different VMs take turns."""
 
 import json
+import signal
 
 import pytest
 
-from kmrtest.component import TIMEOUT, cases, kemarictl, program
+from kmrtest.component import TIMEOUT, cases, kemarictl, program, run
 from kmrtest.mock import cluster as mock
 from kmrtest.mock.cluster import IMAGES
 from kmrtest.mock.kemarid import TOP
@@ -57,12 +58,37 @@ def test_copy_delays_no_other_definition(cluster, image, words):
     assert "belongs to the VM new" in text and "Suspending" not in text
 
 
-def test_adoption_locks_only_when_the_hosts_are_ready(cluster):
+def add_virtual_domain(fake_command):
+    run("cibadmin", "--create", "--scope=resources", "--xml-text",
+        "<primitive id='old' class='ocf' provider='heartbeat' "
+        "type='VirtualDomain'><instance_attributes id='all'><nvpair id='file' "
+        f"name='config' value='{TOP}/work/new.xml'/></instance_attributes>"
+        "</primitive>")
+    fake_command("crm_resource", f"""case "$*" in
+        *--refresh*) exec /usr/sbin/cibadmin --delete-all --force \\
+            --xpath "//lrm_resource[@id='old']" ;;
+        esac
+        exec {TOP}/bin/crm_resource "$@" """)
+
+
+def interrupt_adoption(fake_command):
+    script = fake_command("cibadmin", f"""
+        [ ! -e /var/lib/kemari/new.transfer ] || exec kill -KILL $PPID
+        exec {TOP}/bin/cibadmin "$@" """)
+    kemarictl("adopt", "new", "--disks=replicated", status=-signal.SIGKILL)
+    script.unlink()
+
+
+@cases("prepare", first=lambda fake_command: None,
+       virtual_domain=add_virtual_domain, repeated=interrupt_adoption)
+def test_adoption_locks_only_when_the_hosts_are_ready(cluster, fake_command,
+                                                      prepare):
     on_task, outputs = cluster.kemarid.on_task, []
     domain, rival = TOP / "work/new.xml", TOP / "work/rival.xml"
     (TOP / "node1/domains/new").write_text(domain.read_text())
     rival.write_text(domain.read_text().replace(">new<", ">rival<")
                      .replace("new.img", "data.img").replace("03<", "04<"))
+    prepare(fake_command)
 
     def define_rival(message):
         if json.loads(message)["request"].get("apply") and not outputs:

@@ -439,6 +439,7 @@ static kmr_err start_over(struct kmr_ctl_operation *op)
     TRY(kmr_ctl_adopt_plan(op, transfer, &adoption->plan, &effects));
     TRY(kmr_ctl_precondition_check(&vm->cluster, op->occasion, vm->name,
                                    op->shared));
+    op->defines_late = true;
     TRY(kmr_ctl_operation_amend(op, &effects));
     return run(op);
 }

@@ -211,7 +211,7 @@ kmr_err kmr_ctl_approval_lock_definitions(struct kmr_ctl_operation *op)
     KMR_CTL_PLAN_AUTO struct kmr_ctl_plan unstored = {};
 
     list_unstored(&op->approval->plan, &unstored);
-    if (!unstored.effects ||
+    if (op->defines_late || !unstored.effects ||
         g_hash_table_contains(op->approval->locks, DEFINITIONS_LOCK)) {
         return 0;
     }

@@ -38,7 +38,8 @@ kmr_err kmr_ctl_approval_review(struct kmr_ctl_operation *op,
 
 /*
  * If an approved definition has yet to be stored, this keeps all other commands
- * from storing one until then, and checks that it is still unique.
+ * from storing one until then, and checks that it is still unique. It does
+ * nothing while `op->defines_late`.
  */
 kmr_err kmr_ctl_approval_lock_definitions(struct kmr_ctl_operation *op);
 

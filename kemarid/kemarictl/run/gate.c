@@ -150,6 +150,10 @@ static kmr_err require_in_plan(unsigned kinds, const char *subject)
 static kmr_err admit(unsigned kinds, const char *subject)
 {
     TRY(require_in_plan(kinds, subject));
+    /* Each commit of a definition is such a step, so none escapes the lock. */
+    if (kinds == KMR_CTL_DEFINE) {
+        gate.op->defines_late = false;
+    }
     TRY(kmr_ctl_approval_lock_definitions(gate.op));
     /* Before the first step, the whole plan can still be given up. */
     if (!gate.has_begun) {

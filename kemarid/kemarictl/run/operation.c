@@ -259,9 +259,7 @@ static kmr_err apply(struct kmr_ctl_operation *op)
     /* Its kind is 0 unless the command leaves a record; `run` may reset it. */
     const struct kmr_ctl_unfinished *record = &op->record;
 
-    if (!op->defines_late) {
-        TRY(kmr_ctl_approval_lock_definitions(op));
-    }
+    TRY(kmr_ctl_approval_lock_definitions(op));
     kmr_ctl_gate_open(op);
     if (op->args->command->moves_guests) {
         TRY(kmr_ctl_operation_watch_guests(op));

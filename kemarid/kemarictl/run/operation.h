@@ -58,7 +58,10 @@ struct kmr_ctl_operation {
     const char *question;
     void (*idle)(void *op); /* is called each second during that; optional */
     bool needs_node; /* The guest can run only on this node (drained.h). */
-    /* `run` begins with long work, which must not delay other definitions. */
+    /*
+     * `run` begins with long work, which must not delay other definitions. The
+     * gate resets this at the first step that is a DEFINE.
+     */
     bool defines_late;
     struct kmr_ctl_unfinished record; /* `finish` is this command line. */
 
