@@ -89,6 +89,20 @@ def test_release_is_enabled_before_its_pin(cluster, interrupt):
     assert "kemari-operation-vm0" not in CIB.read_text()
 
 
+def test_release_checks_again_after_its_pin(cluster, fake_command):
+    """Until then, the guest can boot elsewhere, and outdate these images."""
+    fake_command("cibadmin", f"""
+        [ "$1" = --patch ] || exec {TOP}/bin/cibadmin "$@"
+        cat >/run/patch
+        {TOP}/bin/cibadmin "$@" </run/patch || exit
+        ! grep -q 'create.*kemari-transfer-vm0' /run/patch ||
+            {SET_ROLE.format("vm0", "Started")}""")
+    assert "vm0 is a plain" not in kemarictl("release", "vm0", status=1)
+    assert not (TOP / "node1/domains/vm0").exists()
+    assert "kemari-transfer-vm0" not in CIB.read_text()
+    assert "kemari-operation-vm0" not in CIB.read_text()
+
+
 def test_release_is_enabled_before_its_end(cluster, fake_command):
     fake_command("virsh", f"""case " $* " in
         *" define "*) exec {SET_ROLE.format("vm0", "Started")} ;;

@@ -476,6 +476,9 @@ static kmr_err take_from_kemarid(struct release *release, struct kmr_ctl_vm *vm)
     if (vm->has_resource) {
         TRY(kmr_ctl_transfer_pin(&vm->cluster, transfer, vm->node,
                                  KMR_CTL_TRANSFER_RETURNING));
+        /* Until the pin, pcs could boot the guest on another node. */
+        TRY(kmr_ctl_vm_load(vm));
+        TRY(check_cluster(vm));
     }
     TRY(kmr_ctl_nvram_fetch(vm));
     return outdate_others(vm);
