@@ -250,6 +250,13 @@ static bool has_option(const struct request *req, const char *option)
     return false;
 }
 
+static void check_boot(const struct request *req)
+{
+    kmr_replica_admin_check_boot(req->vm, req->client,
+                                 kmr_ipc_value(req->argc, req->argv, "config"),
+                                 kmr_ipc_value(req->argc, req->argv, "origin"));
+}
+
 static void check_replica(const struct request *req)
 {
     kmr_replica_admin_check(req->vm, req->client);
@@ -487,6 +494,7 @@ static const struct route {
     bool (*haclient)(const struct request *req);
     bool (*reads)(const struct request *req);
 } routes[] = {
+    { "check-boot", check_boot, .args = 1, .vm = true },
     { "check-move", check_move, .args = 2, .vm = true, .haclient = always },
     { "check-replica", check_replica, .args = 1, .vm = true },
     { "choose-replica", choose_replica, .args = 1, .vm = true },

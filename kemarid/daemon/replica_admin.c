@@ -22,12 +22,14 @@
 
 #include "core/claim.h"
 #include "core/replica.h"
+#include "core/text.h"
 #include "daemon/audit_log.h"
 #include "daemon/broadcast.h"
 #include "daemon/image_report.h"
 #include "daemon/local_replica.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
+#include "state/replicajson.h"
 
 #define CHOOSE "choose-replica"
 #define FORCE_BOOT "force-boot"
@@ -527,6 +529,42 @@ void kmr_replica_admin_check(struct kmr_vm *vm, struct kmr_ipc_client *client)
 {
     kmr_replica_watch_check(vm);
     step_then(vm, inspect, on_checked, client);
+}
+
+/* Returns true if `blocker` is about the replicas, and does not pass. */
+static bool is_lasting(const struct kmr_vm *vm, enum kmr_blocker blocker)
+{
+    /* A replica counts as changed until its base proves to be a copy. */
+    if (blocker == KMR_BLOCKER_CHANGED && kmr_replica_watch_lacks_digest(vm)) {
+        return false;
+    }
+    return kmr_blocker_is_data_error(blocker) &&
+           blocker != KMR_BLOCKER_READ_ONLY;
+}
+
+void kmr_replica_admin_check_boot(const struct kmr_vm *vm,
+                                  struct kmr_ipc_client *client,
+                                  const char *config, const char *origin)
+{
+    g_autofree struct kmr_pair *pair = g_memdup2(&vm->pair, sizeof(*pair));
+
+    /* The pair has the parameters of the last start. */
+    pair->disks.replicated = origin[0] != '\0';
+    kmr_text_set(pair->disks.origin, sizeof(pair->disks.origin), origin);
+
+    enum kmr_blocker blocker = kmr_pair_may_boot(pair);
+    /* The findings may be for another XML, or the record may be old. */
+    bool known = strcmp(config, vm->xml_path) == 0 && pair->synced;
+    json_auto_t *json =
+        json_pack("{s:b, s:s}", "allowed", known && blocker == KMR_BLOCKER_NONE,
+                  "obstacle",
+                  known && is_lasting(vm, blocker) ? kmr_blocker_text(blocker)
+                                                   : "");
+
+    kmr_json_set_u64(json, "recorded_vm", pair->consensus.record.data.vm);
+    g_autofree char *text = json_dumps(json, JSON_COMPACT);
+
+    kmr_ipc_reply(client, 0, text ? text : "{}", "");
 }
 
 /* Tells the operator what force-boot would do with --accept-data-loss. */

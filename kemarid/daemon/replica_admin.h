@@ -42,6 +42,15 @@ void kmr_replica_admin_choose(struct kmr_vm *vm, struct kmr_ipc_client *client);
 void kmr_replica_admin_check(struct kmr_vm *vm, struct kmr_ipc_client *client);
 
 /*
+ * Applies the rule of a boot (R8) to the last inspection, as if the resource
+ * started with these parameters; `origin` is "" without replicated disks. The
+ * JSON reply has `allowed`, or an `obstacle`, or neither if that is not known.
+ */
+void kmr_replica_admin_check_boot(const struct kmr_vm *vm,
+                                  struct kmr_ipc_client *client,
+                                  const char *config, const char *origin);
+
+/*
  * Allows a resync to overwrite the local replica. Without `accepted`, it only
  * describes what would be lost. The reply may come later.
  */

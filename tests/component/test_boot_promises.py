@@ -16,6 +16,8 @@ pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 NEW = TOP / "work/new.xml"
 DEFINE = "define", NEW, "--disks=replicated"
 OTHER_VM = "the XML's <uuid> is not that of the VM in the replicas"
+ALLOWED = {"allowed": True}
+OUTDATED = {"obstacle": "this node's replica is older"}
 
 
 @pytest.fixture
@@ -65,6 +67,12 @@ def test_shared_disks_need_a_choice_after_replicated_ones(cluster):
     cluster.kemarid.pairs["vm0"]["replicated_disks"] = {"current": ["node1"]}
     text = dry_run("start", "vm0")
     assert "waits until you run" in text and "last ran with replicated" in text
+    cluster.kemarid.verdicts = dict.fromkeys(NODES, [{"obstacle": "replicas"}])
+    assert "waits until you run" in dry_run("start", "vm0")
+    # This follows a force-boot.
+    cluster.kemarid.verdicts["node1"] = [ALLOWED]
+    assert "WARNING" not in dry_run("start", "vm0")
+    assert "origin=" in cluster.kemarid.boot_request
 
     cluster.reset("shared")
     cluster.kemarid.pairs["vm0"]["replicated_disks"] = {"current": ["node1"]}
@@ -79,6 +87,41 @@ def test_record_of_an_earlier_vm_vouches_for_no_images(cluster):
     assert f"node2: {OTHER_VM}" in dry_run("start", "new")
     (TOP / "node2/images/new.img").write_bytes(b"other".ljust(1 << 20))
     assert "WARNING" not in dry_run("start", "new")
+
+
+def test_offline_node_may_have_the_data_of_an_earlier_vm(cluster):
+    mock.create_image(TOP / "node1/images/new.img")
+    kemarictl(*DEFINE)
+    cluster.kemarid.pairs["new"] = {"replicated_disks": {"current": ["node1"]}}
+    cluster.kemarid.verdicts = {"node1": [{"recorded_vm": "1234"}]}
+    assert "WARNING" not in dry_run("start", "new")
+    cluster.kemarid.online.remove("node3")
+    assert "node1: an offline node may" in dry_run("start", "new", status=1)
+    cluster.kemarid.verdicts = {}
+    dry_run("start", "new")
+
+
+def test_kemarid_refuses_replicas_that_look_intact(cluster):
+    cluster.kemarid.verdicts = dict.fromkeys(NODES, [OUTDATED])
+    text = dry_run("start", "vm0", status=1)
+    assert "node2: this node's replica is older" in text
+    assert "node3: its replica is stale" in text and "force-boot vm0" in text
+    assert cluster.kemarid.boot_request == (
+        "vm0", "config=/var/lib/kemari/definitions/vm0.xml", "origin=node1")
+
+
+@pytest.mark.parametrize("replies", [[], [{}], [OUTDATED, ALLOWED]], ids=[
+    "older_kemarid", "no_verdict", "first_verdict_precedes_a_peers_report"])
+def test_only_a_certain_verdict_refuses(cluster, replies):
+    cluster.kemarid.verdicts = {"node1": [OUTDATED], "node2": list(replies)}
+    dry_run("start", "vm0")
+
+
+def test_verdict_outranks_the_status(cluster):
+    """The record does not bind a VM with a new UUID."""
+    cluster.kemarid.verdicts = dict.fromkeys(NODES, [OUTDATED])
+    cluster.kemarid.verdicts["node3"] = [ALLOWED]
+    dry_run("start", "vm0")
 
 
 def test_only_the_origin_takes_over_the_images_of_another_vm(cluster):
@@ -136,6 +179,17 @@ def test_boot_needs_a_majority_of_the_voters(cluster):
     # One of two decides alone if the other is fenced.
     cluster.kemarid.pairs["vm0"]["voters"] = NODES[:2]
     dry_run("start", "vm0")
+
+
+def test_voter_needs_its_state_file(cluster):
+    pair = cluster.kemarid.pairs["vm0"]
+    pair["missing_voters"] = ["node2"]
+    dry_run("start", "vm0")
+    pair["missing_voters"] = ["node2", "node3"]
+    assert "state file" in dry_run("start", "vm0", status=1)
+    # No fencing removes a voter that is online.
+    pair["voters"] = NODES[:2]
+    assert "state file" in dry_run("start", "vm0", status=1)
 
 
 def test_lost_replica_is_no_alternative_to_a_changed_one(cluster):

@@ -133,6 +133,10 @@ static const char *find_node_obstacle(const struct kmr_ctl_cluster *cluster,
     return NULL;
 }
 
+/*
+ * Returns what the status alone shows. That is all there is while the guest
+ * runs, for a hasty guard, and from a kemarid without a verdict.
+ */
 static const char *find_data_obstacle(const struct kmr_info_pair *pair,
                                       const char *node)
 {
@@ -194,22 +198,31 @@ static const char *only_node(const struct kmr_ctl_effect *effect,
     return is_shared && !effect->live ? NULL : effect->node;
 }
 
-static const char *find_source_obstacle(struct kmr_ctl_boot_source source,
+/* If the status agrees with a verdict, it has the better description. */
+static const char *find_source_obstacle(struct kmr_ctl_boot *boot,
+                                        struct kmr_ctl_boot_source source,
                                         const char *node)
 {
     auto blocked = KMR_INFO_FIND(source.blocked, node, node);
+    const char *shown =
+        source.pair ? find_data_obstacle(source.pair, node) : NULL;
 
-    if (blocked) {
-        return blocked->obstacle;
+    if (kmr_info_contains(source.allowed, node)) {
+        boot->is_allowed = true;
+        return NULL;
     }
-    return source.pair ? find_data_obstacle(source.pair, node) : NULL;
+    if (shown || !blocked) {
+        return shown;
+    }
+    boot->is_in_doubt |= source.pair != NULL;
+    return blocked->obstacle;
 }
 
 static void add_host(struct kmr_ctl_boot *boot,
                      const struct kmr_ctl_cluster *cluster,
                      struct kmr_ctl_boot_source source, const char *node)
 {
-    const char *obstacle = find_source_obstacle(source, node);
+    const char *obstacle = find_source_obstacle(boot, source, node);
 
     if (obstacle && boot->effect->node) {
         obstacle = kmr_ctl_text("%s; to boot its images anyway, run this "

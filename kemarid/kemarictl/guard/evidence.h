@@ -28,6 +28,8 @@ struct kmr_ctl_boot {
     const char *obstacle;                /* one that all hosts have, or NULL */
     struct kmr_ctl_boot_host **hosts;
     bool needs_choice; /* Without a record, the replicas contradict. */
+    bool is_allowed;   /* A host's kemarid has said that its data would boot. */
+    bool is_in_doubt;  /* One refuses a replica that the status calls good. */
     const struct kmr_ctl_fate *fate; /* NULL if the scheduler was not asked */
     const char *constraint;          /* ID of one against the boot, or NULL */
     /* What that constraint waits for, with advice, or NULL. */

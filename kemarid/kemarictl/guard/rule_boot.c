@@ -35,17 +35,19 @@ static const char *explain_wait(const struct kmr_info_pair *pair)
 
 /*
  * Corosync may have its quorum without them. Of only two voters, one can decide
- * once the other is fenced.
+ * once the other is fenced, so only one that is online counts as missing.
  */
 static bool lacks_voters(const struct kmr_info_status *status,
                          const struct kmr_info_pair *pair)
 {
-    size_t voters = kmr_info_count(pair->voters), online = 0;
+    size_t voters = kmr_info_count(pair->voters), able = 0;
 
     KMR_INFO_EACH(voter, pair->voters) {
-        online += kmr_info_contains(status->nodes, voter);
+        able += kmr_info_contains(status->nodes, voter)
+                    ? !kmr_info_contains(pair->missing_voters, voter)
+                    : voters <= 2;
     }
-    return voters > 2 && online <= voters / 2;
+    return voters > 0 && able <= voters / 2;
 }
 
 /* Shared disks would count every stale replica as current (core/claim.c). */
@@ -98,9 +100,9 @@ static const char *find_vm_obstacle(const struct kmr_ctl_evidence *evidence,
         return "it runs with replicated disks, but is defined without them";
     }
     if (lacks_voters(evidence->cluster->status, pair)) {
-        return "no majority of its voters is online; start more nodes, or "
-               "their kemarids. If they are lost for good, see: kemarictl "
-               "force-boot --help";
+        return "no majority of its voters is online with a usable state file; "
+               "start more nodes, or their kemarids. If they or the files are "
+               "lost for good, see: kemarictl force-boot --help";
     }
     return NULL;
 }
@@ -170,7 +172,15 @@ static const char *list_hosts(const struct kmr_ctl_evidence *evidence,
                             "--start, and run: kemarictl start %s",
                             text, vm);
     }
-    return kmr_ctl_text("%s%s", text, advise_on_change(evidence, vm));
+    const char *advice = advise_on_change(evidence, vm);
+
+    if (!*advice && boot->is_in_doubt) {
+        advice = kmr_ctl_text("\nUnless an offline node has newer data, run on "
+                              "the node with the right data: kemarictl "
+                              "force-boot %s",
+                              vm);
+    }
+    return kmr_ctl_text("%s%s", text, advice);
 }
 
 static const char *find_scheduler_obstacle(const struct kmr_ctl_boot *boot)
@@ -239,7 +249,10 @@ static const char *describe_choice(const struct kmr_ctl_boot *boot)
                         vm, vm, list_obstacles(boot));
 }
 
-/* No refusal, because the status does not say if a replica was chosen. */
+/*
+ * No refusal, because force-boot goes by the parameters of the last start, and
+ * so may need this one.
+ */
 static const char *describe_shared(const char *vm)
 {
     return kmr_ctl_text("WARNING: %s last ran with replicated disks. Unless a "
@@ -264,7 +277,7 @@ void kmr_ctl_rule_boot(const struct kmr_ctl_evidence *evidence,
                                                 runs ? "could not boot again"
                                                      : "cannot boot",
                                                 obstacle));
-        } else if (leaves_replicas(evidence, boot)) {
+        } else if (leaves_replicas(evidence, boot) && !boot->is_allowed) {
             KMR_CTL_REMARK(ruling, .text = describe_shared(vm));
         }
     }

@@ -111,6 +111,9 @@ class Driver(contextlib.ExitStack):
                 files = {vm.image: True} if node in vm.current else {}
                 return {"storage": {"vm": vm.name, "node": node, "files": files,
                                     "existing": files}}
+            if message["task"] == "check-boot":
+                able = world.vms[message["request"]["vm"]].has_data(node)
+                return {"allowed": able, "obstacle": "wrong data" * (not able)}
             missing = [f"/iso/{name}" for name, vm in world.vms.items()
                        if node in vm.without_cd]
             return {"paths": [path for path in missing

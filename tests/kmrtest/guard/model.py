@@ -146,6 +146,7 @@ class Model:
             vm.current, vm.redefined = [node], False
             vm.changed.discard(node)
             vm.foreign.discard(node)
+            vm.outdated.discard(node)
 
     def need(self, *nodes: str) -> None:
         self.harm.errors += [f"{node} takes no part" for node in nodes

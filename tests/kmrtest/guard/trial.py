@@ -58,6 +58,9 @@ def random_vm(rng: random.Random, world: World, name: str) -> Vm:
         vm.enabled = False
         vm.current = rng.sample(NODES, rng.randint(1, 2))
         vm.changed = some(world.online, 0.15)
+        # A generator of its own keeps the clusters of the known seeds.
+        own = random.Random(repr(rng.getstate()))
+        vm.outdated = {node for node in vm.current if own.random() < 0.3}
     vm.owner = vm.current[0]
     vm.foreign = some([node for node in world.online if vm.replicated
                        and node not in (vm.primary, vm.standby)], 0.1)

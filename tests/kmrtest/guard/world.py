@@ -73,6 +73,7 @@ class Vm(Resource):
     current: list[str] = field(default_factory=list)
     changed: set[str] = field(default_factory=set)  # Its replica was written.
     foreign: set[str] = field(default_factory=set)  # Its path is another disk.
+    outdated: set[str] = field(default_factory=set)  # The status omits this.
     without_cd: set[str] = field(default_factory=set)
     failed: set[str] = field(default_factory=set)  # A boot has failed there.
     unmanaged: str = ""  # Plain libvirt runs it there.
@@ -89,7 +90,8 @@ class Vm(Resource):
 
     def has_data(self, node: str) -> bool:
         return not self.replicated or not self.redefined and (
-            node in self.current and node not in self.changed | self.foreign)
+            node in self.current
+            and node not in self.changed | self.foreign | self.outdated)
 
     def score(self, node: str) -> int:
         """Follows kmr_ocf_promotion_score(), which knows nothing of CDs."""

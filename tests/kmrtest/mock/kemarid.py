@@ -23,7 +23,8 @@ TOP = Path("/run/mock")
 CIB, LOG = TOP / "cib.xml", TOP / "log"
 SOCKET = "/run/stub.sock"
 QUERIES = {"status", "events", "health", "history", "doctor", "task",
-           "check-move", "check-replica", "rebalance", "emulators"}
+           "check-boot", "check-move", "check-replica", "rebalance",
+           "emulators"}
 ON_NODE = """mount --bind $0/images /var/lib/libvirt/images &&
 mount --bind $0/state /var/lib/kemari && exec "$@" """
 
@@ -84,6 +85,11 @@ class Kemarid:
         # that kemarid knows.
         self.pairs: dict[str, dict] = {}
         self.generation = 1
+        # These are each node's replies to check-boot, of which the last one
+        # is repeated. Other nodes do not know that request.
+        self.verdicts: dict[str, list[dict]] = {}
+        self.boot_request: tuple[str, ...] = ()
+        self.asked = NODES[0]
 
     def answer(self, verb: str, *arguments: str) -> Reply:
         if verb not in QUERIES and "--dry-run" not in arguments:
@@ -135,15 +141,25 @@ class Kemarid:
                       if vm in ("", name)]})
 
     def on_task(self, message: str) -> Reply:
+        def serve(node: str) -> object:
+            self.asked = node
+            return on_node(node, "node-task", node, input=message)
+
         task = json.loads(message)
         to = [task["wait_for"]] if "wait_for" in task else task.get("to")
         nodes = [node for node in self.online
                  if to in (None, "online") or node in to]
-        with ThreadPoolExecutor() as pool:
-            results = pool.map(
-                lambda node: on_node(node, "node-task", node, input=message),
-                nodes)
+        # A request does not say from which node's task it comes.
+        with ThreadPoolExecutor(1 if self.verdicts else None) as pool:
+            results = pool.map(serve, nodes)
+        self.asked = NODES[0]
         return reply({"nodes": dict(zip(nodes, results))})
+
+    def on_check_boot(self, *arguments: str) -> Reply:
+        self.boot_request = arguments
+        if not (replies := self.verdicts.get(self.asked)):
+            return 2, "", "unknown command"
+        return reply(replies.pop(0) if replies[1:] else replies[0])
 
     def on_doctor(self) -> Reply:
         report = on_node(NODES[0], "--output-as=json", "doctor", "--here")
