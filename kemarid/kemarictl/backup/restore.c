@@ -89,7 +89,11 @@ static kmr_err keep_differences(struct kmr_ctl_vm *vm,
     KMR_INFO_EACH(image, restore->images) {
         TRY(kmr_ctl_restore_image_check(image));
     }
-    if (!kmr_ctl_restore_plan_is_kept(vm, restore)) {
+    if (kmr_ctl_restore_plan_is_kept(vm, restore)) {
+        KMR_INFO_EACH(image, restore->images) {
+            kmr_ctl_restore_image_find_rest(image);
+        }
+    } else {
         TRY(kmr_ctl_undo_point_make(vm, restore->store, restore->name,
                                     restore->images, &restore->undo, &bytes));
     }
@@ -177,10 +181,12 @@ static kmr_err set_marker(xmlNode *config, const struct kmr_ctl_vm *vm)
 }
 
 static kmr_err replace_images(const struct kmr_ctl_vm *vm,
-                              const struct kmr_ctl_restore *restore)
+                              const struct kmr_ctl_restore *restore,
+                              bool resumes)
 {
     g_autoptr(GHashTable) written = g_hash_table_new(g_str_hash, g_str_equal);
-    struct kmr_ctl_rollback rollback = { .written = written };
+    /* Nothing tells what an earlier attempt has written. */
+    struct kmr_ctl_rollback rollback = { .written = resumes ? NULL : written };
 
     /* The guard judges once for all images, while they are still whole. */
     TRY(kmr_ctl_effect_begin(KMR_CTL_LOSES, vm->name));
@@ -203,11 +209,13 @@ static kmr_err replace_images(const struct kmr_ctl_vm *vm,
 kmr_err kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
                                 struct kmr_ctl_restore *restore)
 {
+    bool resumes = restore->is_barred;
+
     TRY(KMR_CTL_CLUSTER_CHANGE(&vm->cluster, set_marker, vm));
     /* A start may have come just before the parameter. */
     TRY(check_again(vm, restore));
     restore->is_barred = true;
-    TRY(replace_images(vm, restore));
+    TRY(replace_images(vm, restore, resumes));
     if (vm->replicated) {
         TRY(check_again(vm, restore));
     }

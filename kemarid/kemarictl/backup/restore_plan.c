@@ -212,7 +212,10 @@ static kmr_err plan_images(struct kmr_ctl_operation *op,
 /*
  * A rollback verifies what it writes, once it knows that. But its undo point
  * builds on all of the backup, so that must be recent: its chain was verified
- * on the day it was made. A preview always verifies all of it.
+ * on the day it was made. A preview verifies all of it.
+ *
+ * An interrupted rollback has its undo point. Bit rot in clusters that it does
+ * not need must not leave the disks partly restored, with no way on or back.
  */
 static bool may_verify_later(const struct kmr_ctl_operation *op,
                              const struct kmr_ctl_restore *restore)
@@ -220,6 +223,9 @@ static bool may_verify_later(const struct kmr_ctl_operation *op,
     time_t age_s =
         time(NULL) - kmr_ctl_backup_store_time(restore->store, restore->name);
 
+    if (kmr_ctl_restore_plan_is_kept(&op->vm, restore)) {
+        return restore->rolls_back;
+    }
     return restore->rolls_back && !op->dry_run && !op->resuming &&
            kmr_ctl_command_flag(op->args, KMR_CTL_ACCEPT_DATA_LOSS) &&
            age_s >= 0 && age_s < RECENT_S;

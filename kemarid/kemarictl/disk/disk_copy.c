@@ -256,7 +256,7 @@ struct chunk {
 struct pipeline {
     struct kmr_ctl_copy *copy;
     struct side *from;
-    struct side *to; /* Without it, a difference is an error. */
+    struct side *to; /* Without it, a difference is only noted, or an error. */
     uint64_t bytes;  /* A smaller source continues with zeroes. */
     GAsyncQueue *empty, *read, *hashed; /* of struct chunk */
     atomic_bool has_failed;
@@ -393,6 +393,12 @@ static kmr_err write_range(struct pipeline *pipeline, const struct chunk *chunk,
     if (start >= end) {
         return 0;
     }
+    if (copy->differences) {
+        note_range(copy->differences, start, end);
+    }
+    if (!to && copy->differences) {
+        return 0;
+    }
     if (!to) {
         return kmr_ctl_fail(-EBADMSG,
                             "%s is damaged: the disk's data at offset %" PRIu64
@@ -408,9 +414,6 @@ static kmr_err write_range(struct pipeline *pipeline, const struct chunk *chunk,
         struct kmr_ctl_digest_entry entry = entry_at(chunk, at);
 
         TRY(kmr_ctl_digest_list_add(copy->writer, &entry));
-    }
-    if (copy->differences) {
-        note_range(copy->differences, start, end);
     }
     copy->written += end - start;
     return 0;
@@ -571,6 +574,17 @@ kmr_err kmr_ctl_disk_copy_verify(const struct kmr_ctl_copy_end *disk,
         return kmr_ctl_fail(-EBADMSG, "%s is damaged: its size has changed",
                             name_of(&from));
     }
+    pipeline.bytes = from.bytes;
+    return run_pipeline(&pipeline);
+}
+
+kmr_err kmr_ctl_disk_copy_compare(const struct kmr_ctl_copy_end *disk,
+                                  struct kmr_ctl_copy *copy)
+{
+    SIDE_AUTO struct side from = { .disk = disk };
+    struct pipeline pipeline = { .copy = copy, .from = &from };
+
+    TRY(open_side(&from, false));
     pipeline.bytes = from.bytes;
     return run_pipeline(&pipeline);
 }

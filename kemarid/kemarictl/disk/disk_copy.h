@@ -76,6 +76,10 @@ kmr_err kmr_ctl_disk_copy_with(const struct kmr_ctl_copy_end *source,
                                const struct kmr_ctl_chain *target,
                                struct kmr_ctl_copy *copy);
 
+/* Writes nothing, but gets the `differences` between `disk` and `known`. */
+kmr_err kmr_ctl_disk_copy_compare(const struct kmr_ctl_copy_end *disk,
+                                  struct kmr_ctl_copy *copy);
+
 /* Reads `disk`, and fails with -EBADMSG unless it has the digests `known`. */
 kmr_err kmr_ctl_disk_copy_verify(const struct kmr_ctl_copy_end *disk,
                                  struct kmr_ctl_digest_list *known,

@@ -259,6 +259,36 @@ kmr_err kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
     return 0;
 }
 
+static kmr_err open_digests(const struct kmr_ctl_restore_image *image,
+                            struct kmr_ctl_digest_list **ret_list)
+{
+    g_autofree char *backup = g_path_get_dirname(image->source->name);
+
+    return kmr_ctl_backup_image_digests(backup, image->target, ret_list);
+}
+
+void kmr_ctl_restore_image_find_rest(struct kmr_ctl_restore_image *image)
+{
+    KMR_CTL_DIGEST_LIST_AUTO struct kmr_ctl_digest_list *known = NULL;
+
+    if (image->variables || QUIETLY(open_digests(image, &known)) != 0) {
+        return;
+    }
+    const struct kmr_ctl_copy_end present = { .chain = image->result };
+    g_autoptr(GArray) ranges =
+        g_array_new(false, false, sizeof(struct kmr_ctl_disk_range));
+    struct kmr_ctl_copy copy = {
+        .label = kmr_ctl_text("comparing %s", image->target),
+        .known = known,
+        .differences = ranges,
+    };
+
+    if (QUIETLY(kmr_ctl_disk_copy_compare(&present, &copy)) == 0) {
+        image->differences = g_steal_pointer(&ranges);
+        image->is_by_digests = true;
+    }
+}
+
 void kmr_ctl_restore_image_roll_back(struct kmr_ctl_restore_image *image)
 {
     image->rolls_back = true;
@@ -278,9 +308,7 @@ kmr_err kmr_ctl_restore_image_verify(const struct kmr_ctl_restore_image *image)
     if (image->variables) {
         return 0;
     }
-    g_autofree char *backup = g_path_get_dirname(image->source->name);
-
-    TRY(kmr_ctl_backup_image_digests(backup, image->target, &known));
+    TRY(open_digests(image, &known));
     return kmr_ctl_disk_copy_verify(&used, known,
                                     kmr_ctl_text("checking the data for %s",
                                                  image->target));

@@ -60,6 +60,12 @@ kmr_err kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
                                       uint64_t *bytes);
 
 /*
+ * Takes the place of that after an interrupted rollback: finds what still
+ * differs from the backup's digests. If it cannot, all of the backup is needed.
+ */
+void kmr_ctl_restore_image_find_rest(struct kmr_ctl_restore_image *image);
+
+/*
  * Tells the next three steps that a complete undo point has the old content, so
  * that they write only the differences, and keep nothing.
  */
