@@ -147,7 +147,10 @@ static int64_t to_ns(struct timespec time)
     return MIN(time.tv_sec, G_MAXUINT32) * INT64_C(1000000000) + time.tv_nsec;
 }
 
-/* No program can set a ctime, and the checksums are written last. */
+/*
+ * No program can set a ctime, and the checksums are written last. But if they
+ * are dated ahead, a change would get an earlier time.
+ */
 static bool is_untouched_image(const char *path, const char *name)
 {
     struct stat image, sums;
@@ -155,6 +158,7 @@ static bool is_untouched_image(const char *path, const char *name)
     return g_str_has_suffix(name, KMR_CTL_BACKUP_IMAGE_SUFFIX) &&
            get_status(path, name, &image) && to_ns(image.st_ctim) > 0 &&
            get_status(path, SUMS, &sums) &&
+           sums.st_mtim.tv_sec <= g_get_real_time() / G_USEC_PER_SEC &&
            to_ns(image.st_ctim) <= to_ns(sums.st_mtim);
 }
 
