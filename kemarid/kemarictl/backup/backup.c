@@ -120,26 +120,40 @@ static bool is_of_today(time_t then)
            day.tm_yday == today.tm_yday;
 }
 
+static kmr_err verify_parent(const char *store, const char *name,
+                             bool may_be_quick)
+{
+    time_t began = kmr_ctl_backup_store_time(store, name);
+
+    if (may_be_quick && is_of_today(began)) {
+        TRY(kmr_ctl_backup_store_verify(store, name, true));
+        /* After midnight, the new backup is the first one of its day. */
+        if (is_of_today(began)) {
+            return 0;
+        }
+    }
+    return kmr_ctl_backup_store_verify(store, name, false);
+}
+
 /* Returns the name of the backup to build on, or NULL to begin a chain. */
 static const char *choose_parent(const char *vm, const char *store,
                                  unsigned chain_max,
-                                 enum kmr_ctl_backup_check check)
+                                 enum kmr_ctl_backup_check check,
+                                 bool has_damage)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
     unsigned count = g_strv_length(names), length = 0;
+    bool is_daily = check == KMR_CTL_BACKUP_CHECK_DAILY;
 
     for (unsigned i = 0; i < count; i++) {
         length = kmr_ctl_backup_store_is_full(names[i]) ? 1 : length + 1;
     }
-    if (count == 0 || length >= chain_max) {
+    /* By the note of damage, another site asks for a new chain. */
+    if (count == 0 || length >= chain_max || (has_damage && !is_daily)) {
         return NULL;
     }
-    bool quick =
-        check == KMR_CTL_BACKUP_CHECK_DAILY &&
-        is_of_today(kmr_ctl_backup_store_time(store, names[count - 1]));
-
     if (check != KMR_CTL_BACKUP_CHECK_NEVER &&
-        kmr_ctl_backup_store_verify(store, names[count - 1], quick) != 0) {
+        verify_parent(store, names[count - 1], is_daily && !has_damage) != 0) {
         fprintf(stderr, "%s: WARNING: %s; beginning a new chain\n", vm,
                 kmr_ctl_last_error());
         return NULL;
@@ -283,7 +297,9 @@ kmr_err kmr_ctl_backup_make(const struct kmr_ctl_operation *op,
                             const char **ret_name)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    const char *parent = choose_parent(vm->name, store, chain_max, check);
+    bool has_damage = kmr_ctl_backup_store_has_damage(store);
+    const char *parent =
+        choose_parent(vm->name, store, chain_max, check, has_damage);
     g_autofree char *path = NULL;
 
     printf("%s: starting %s backup\n", vm->name,
@@ -299,6 +315,9 @@ kmr_err kmr_ctl_backup_make(const struct kmr_ctl_operation *op,
         return kmr_ctl_error_prefix(err,
                                     "%s was not backed up on %s: ", vm->name,
                                     vm->node);
+    }
+    if (has_damage) {
+        kmr_ctl_backup_store_forget_damage(store);
     }
     printf("%s: backed up to %s on %s\n", vm->name, path, vm->node);
     *ret_name = kmr_ctl_keep(g_path_get_basename(path), g_free);

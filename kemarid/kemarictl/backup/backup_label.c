@@ -99,7 +99,8 @@ kmr_err kmr_ctl_backup_label_verify(const char *store, const char *name,
                             "there is no backup %s; for the names, run: ls %s",
                             name, store);
     }
-    int err = kmr_ctl_backup_store_verify(store, name, quick);
+    int err = kmr_ctl_backup_store_note_damage(
+        store, kmr_ctl_backup_store_verify(store, name, quick));
 
     if (err) {
         return kmr_ctl_fail(err, "%s; choose another backup with --from",

@@ -13,6 +13,7 @@
 
 #include "kemarictl/backup/restore_replicas.h"
 #include "kemarictl/backup/undo_point.h"
+#include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/replica_history.h"
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/util/scratch.h"
@@ -66,7 +67,8 @@ static kmr_err unpack(struct kmr_ctl_restore *restore)
     }
     KMR_INFO_EACH(image, restore->images) {
         if (!restore->is_verified) {
-            TRY(kmr_ctl_restore_image_verify(image));
+            TRY(kmr_ctl_backup_store_note_damage(
+                restore->store, kmr_ctl_restore_image_verify(image)));
         }
         TRY(kmr_ctl_restore_image_unpack(image));
     }

@@ -9,14 +9,11 @@
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/guard/evidence.h"
 #include "kemarictl/util/effect.h"
-#include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/scratch.h"
 #include "kemarictl/vm/nodes.h"
 
 #define CHAIN_MAX 96u /* one day of kemari-site.timer */
 #define CHAINS_KEPT 2u
-/* With this file in a store, the receiver asks for a new chain. */
-#define DAMAGED "damaged"
 
 /* The state of both operations is the peer's record. */
 static bool is_superseded(const struct kmr_ctl_operation *op)
@@ -93,16 +90,12 @@ static kmr_err copy(struct kmr_ctl_operation *op,
 {
     struct kmr_ctl_site *site = &op->vm.site;
     const char *store = outgoing_store(site);
-    g_autofree char *damaged = QUIETLY(kmr_ctl_root_dir_read(store, DAMAGED));
     const char *name = NULL;
     bool final = !op->vm.runs_here;
     /* A full final copy would prolong the downtime. */
     unsigned chain_max = final ? 2 * CHAIN_MAX : CHAIN_MAX;
 
-    TRY(kmr_ctl_backup_make(op, store, damaged ? 1 : chain_max, check, &name));
-    if (damaged) {
-        kmr_ctl_root_dir_remove(store, DAMAGED);
-    }
+    TRY(kmr_ctl_backup_make(op, store, chain_max, check, &name));
     site->copied = kmr_ctl_backup_store_time(store, name);
     g_strlcpy(site->final, final ? name : "", sizeof(site->final));
     return 0;
@@ -150,13 +143,11 @@ static kmr_err check_arrival(const struct kmr_ctl_vm *vm, json_int_t generation,
         printf("%s: no copy has arrived in %s\n", vm->name, vm->site.incoming);
         return 0;
     }
-    int err = kmr_ctl_backup_store_verify(store, name, false);
+    int err = kmr_ctl_backup_store_note_damage(
+        store, kmr_ctl_backup_store_verify(store, name, false));
 
     if (err) {
         printf("%s: asking the other site for a full copy\n", vm->name);
-        QUIETLY(
-            kmr_ctl_root_dir_write(store, DAMAGED,
-                                   kmr_ctl_text("%s", kmr_ctl_last_error())));
         return err;
     }
     TRY(kmr_ctl_site_disks_match(vm, store, name));

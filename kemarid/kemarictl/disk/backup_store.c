@@ -22,7 +22,8 @@
 #define TIME_FORMAT "%Y%m%dT%H%M%SZ"
 #define TIME_LENGTH 16
 #define PARTIAL ".partial"
-#define BEGAN "began" /* The time in a name can be too late. */
+#define BEGAN "began"     /* The time in a name can be too late. */
+#define DAMAGED "damaged" /* in a store, with the reason */
 /* A file server may fail over or reboot in this time. */
 #define HUNG_MAX_S 180u
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
@@ -227,6 +228,30 @@ kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name,
                                       quick);
 }
 
+/* A store may be read-only or full, and then gets no backup either. */
+kmr_err kmr_ctl_backup_store_note_damage(const char *store, kmr_err err)
+{
+    if (!err) {
+        return 0;
+    }
+    const char *reason = kmr_ctl_text("%s", kmr_ctl_last_error());
+
+    QUIETLY(kmr_ctl_root_dir_write(store, DAMAGED, reason));
+    return kmr_ctl_fail(err, "%s", reason);
+}
+
+bool kmr_ctl_backup_store_has_damage(const char *store)
+{
+    g_autofree char *reason = QUIETLY(kmr_ctl_root_dir_read(store, DAMAGED));
+
+    return reason;
+}
+
+void kmr_ctl_backup_store_forget_damage(const char *store)
+{
+    kmr_ctl_root_dir_remove(store, DAMAGED);
+}
+
 /* The header tells only whether there is a backing image, and not which one. */
 kmr_err kmr_ctl_backup_store_chain(const char *path, const char *target,
                                    struct kmr_ctl_chain **ret_chain,
@@ -367,6 +392,8 @@ static GStrv list_expired(const char *store, GStrv names, unsigned keep,
             if (keep > 0 && kmr_ctl_backup_store_is_full(names[i])) {
                 if (!verify || is_intact(store, newest ? newest : names[i])) {
                     keep--;
+                } else if (newest) {
+                    (void)kmr_ctl_backup_store_note_damage(store, -EBADMSG);
                 }
                 g_clear_pointer(&newest, g_free);
             }

@@ -104,6 +104,16 @@ bool kmr_ctl_backup_store_is_foreign(const char *store, const char *uuid);
 kmr_err kmr_ctl_backup_store_verify(const char *store, const char *name,
                                     bool quick);
 
+/*
+ * Returns `err`, the result of a verification. A failure is noted in the store,
+ * so that the next backup does not rely on a quick verification, or on none.
+ */
+kmr_err kmr_ctl_backup_store_note_damage(const char *store, kmr_err err);
+
+/* These test and remove that note. */
+bool kmr_ctl_backup_store_has_damage(const char *store);
+void kmr_ctl_backup_store_forget_damage(const char *store);
+
 /* Creates the directory for a new backup, and removes any incomplete ones. */
 kmr_err kmr_ctl_backup_store_begin(const char *store, char **ret_path);
 
