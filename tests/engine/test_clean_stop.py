@@ -163,6 +163,33 @@ def test_resync_covers_the_ranges_of_a_restore(qemu, valid):
     vm.assert_in_sync()
 
 
+def test_ranges_of_a_restore_outlast_an_interrupted_resync(qemu):
+    """There are as many as kemarid sends, and the disk ends within a region."""
+    size = 16 * REGION + 512
+    a, b = two_nodes(qemu, size)
+    ranges = [{"filename": str(a.path), "offset": offset, "bytes": 512}
+              for offset in (*range(0, 12 * REGION, 3 * REGION), size - 512)]
+    with open(a.path, "r+b") as file:
+        for each in ranges:
+            file.seek(each["offset"])
+            file.write(b"restored")
+    vm = Vm(a)
+    a.kill()
+    vm.boot(a, "-S")
+    a.machine.command("x-kemari-assume-in-sync", data_id=b.data_id,
+                      dirty=ranges * 205)
+    a.machine.command("cont")
+    # The first resync fails at its first write.
+    b.use_blkdebug("inject-error.0.event=write_aio")
+    with pytest.raises(QemuError):
+        vm.protect(b)
+    b.kill()
+    b.protocol = f"file,filename={b.path}"
+    vm.complete((OUT, 14 * REGION, BLOCK))
+    vm.protect(b)
+    vm.assert_in_sync()
+
+
 @pytest.mark.quick
 def test_assume_in_sync_is_refused_once_the_guest_has_run(qemu):
     a, b = two_nodes(qemu)
