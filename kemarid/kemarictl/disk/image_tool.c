@@ -8,6 +8,7 @@
 #include <netdb.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 
 #include <jansson.h>
@@ -24,7 +25,8 @@
 #define IMAGES_MAX 256
 #define OUTPUT_MAX_BYTES 1024
 #define NBD_PORT 10809
-#define CHECK_FOUND_LEAKS 3 /* as after a crash; they only waste space */
+#define DIRECT_ALIGNMENT 4096 /* the largest that a file may need */
+#define CHECK_FOUND_LEAKS 3   /* as after a crash; they only waste space */
 
 /* A call collects the descriptors for a tool, by their numbers there. */
 struct call {
@@ -111,12 +113,23 @@ static json_t *add_image(struct call *call, const struct kmr_ctl_chain *image,
                      fcntl(fd, F_GETFL) & O_DIRECT);
 }
 
+/* With direct I/O, QEMU writes to no raw file that ends within a block. */
+static bool is_direct(const struct kmr_ctl_chain *image, int mode)
+{
+    struct stat status;
+
+    return image->direct &&
+           !(mode == O_RDWR && g_str_equal(image->format, "raw") &&
+             fstat(image->fd, &status) == 0 && S_ISREG(status.st_mode) &&
+             status.st_size % DIRECT_ALIGNMENT != 0);
+}
+
 /* Returns the chain's options, or NULL. They override each backing name. */
 static json_t *add_layers(struct call *call, const struct kmr_ctl_chain *chain,
                           int mode)
 {
     json_auto_t *file =
-        add_image(call, chain, mode | (chain->direct ? O_DIRECT : 0));
+        add_image(call, chain, mode | (is_direct(chain, mode) ? O_DIRECT : 0));
     json_auto_t *backing = file && chain->backing
                                ? add_layers(call, chain->backing, O_RDONLY)
                                : json_null();
