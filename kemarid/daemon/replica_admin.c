@@ -135,15 +135,20 @@ static bool has_explanation(const struct kmr_pair *pair,
     return replica->change != KMR_REPLICA_UNEXPLAINED;
 }
 
-/* Returns the findings that matter for the choice of a replica, in `pool`. */
+/*
+ * Returns the findings that matter for the choice of a replica, in `pool`. An
+ * empty image in the place of a stale one has nothing to lose, so a resync may
+ * take it, and so may `discard`.
+ */
 static struct kmr_info_image **findings_of(GPtrArray *pool,
                                            const struct kmr_vm *vm,
                                            const struct entry *entry)
 {
     const struct kmr_replica *replica = entry->replica;
+    bool is_emptied = replica->empty || replica->images == KMR_IMAGES_EMPTIED;
 
     if (replica->meta.open || replica->change == KMR_REPLICA_HALF_RESTORED ||
-        ((replica->empty || replica->change == KMR_REPLICA_REDEFINED) &&
+        ((is_emptied || replica->change == KMR_REPLICA_REDEFINED) &&
          !kmr_record_is_current(&vm->pair.consensus.record, entry->node))) {
         return NULL;
     }

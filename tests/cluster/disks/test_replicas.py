@@ -164,6 +164,28 @@ def test_new_vm_with_old_name_spares_old_replica(guest):
     guest.wait_for_output("node1", "status", "another UUID")
 
 
+def test_kept_replica_with_a_new_empty_image_can_be_discarded(guest):
+    """`attach` leaves such an image, once the old one was moved aside."""
+    guest.define(targets=("vda", "vdb"))
+    for node in NODES[:2]:
+        guest.create_image(node)
+        guest.create_image(node, disk=1)
+    guest.install("node1")
+    guest.create()
+    guest.write()
+    guest.delete()
+    image = guest.file("node2", disk=1)
+    image.rename(f"{image}.old")
+    guest.create_image("node2", disk=1)
+    guest.define(targets=("vda", "vdb"))
+    guest.install("node1")
+    guest.create()
+    assert_kept(guest, "node2", guest.digest("node2"))
+    assert "another disk" not in guest.output("node2", "status")
+    guest.kemarictl("node2", "discard", "--accept-data-loss")
+    guest.write()
+
+
 def test_emptied_second_disk_does_not_boot(guest):
     """The other replica boots, though its first MiB has only zeroes, too."""
     data = "-P 7 8M 1M"
