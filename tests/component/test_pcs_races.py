@@ -95,9 +95,10 @@ def test_release_checks_again_after_its_pin(cluster, fake_command):
         [ "$1" = --patch ] || exec {TOP}/bin/cibadmin "$@"
         cat >/run/patch
         {TOP}/bin/cibadmin "$@" </run/patch || exit
-        ! grep -q 'create.*kemari-transfer-vm0' /run/patch ||
+        ! grep -q kemari-transfer-vm0-rule /run/patch ||
             {SET_ROLE.format("vm0", "Started")}""")
-    assert "vm0 is a plain" not in kemarictl("release", "vm0", status=1)
+    text = kemarictl("release", "vm0", status=1)
+    assert "vm0 was started meanwhile, and is not released" in text
     assert not (TOP / "node1/domains/vm0").exists()
     assert "kemari-transfer-vm0" not in CIB.read_text()
     assert "kemari-operation-vm0" not in CIB.read_text()

@@ -465,6 +465,18 @@ static kmr_err give_back(struct kmr_ctl_operation *op)
     return 0;
 }
 
+/* Until the pin, pcs could boot the guest on another node. */
+static kmr_err check_still_stopped(struct kmr_ctl_vm *vm)
+{
+    TRY(kmr_ctl_vm_load(vm));
+    if (vm->resource.enabled || vm->resource.active) {
+        return kmr_ctl_fail(-EBUSY,
+                            "%s was started meanwhile, and is not released",
+                            vm->name);
+    }
+    return kmr_ctl_vm_check_images(vm);
+}
+
 static kmr_err take_from_kemarid(struct release *release, struct kmr_ctl_vm *vm)
 {
     struct kmr_ctl_transfer *transfer = &release->transfer;
@@ -476,9 +488,7 @@ static kmr_err take_from_kemarid(struct release *release, struct kmr_ctl_vm *vm)
     if (vm->has_resource) {
         TRY(kmr_ctl_transfer_pin(&vm->cluster, transfer, vm->node,
                                  KMR_CTL_TRANSFER_RETURNING));
-        /* Until the pin, pcs could boot the guest on another node. */
-        TRY(kmr_ctl_vm_load(vm));
-        TRY(check_cluster(vm));
+        TRY(check_still_stopped(vm));
     }
     TRY(kmr_ctl_nvram_fetch(vm));
     return outdate_others(vm);
