@@ -223,6 +223,9 @@ def test_creation_needs_all_hosts_until_the_resource_is_enabled(cluster):
         cib.find(".//clone[@id='new-clone']/meta_attributes"), "nvpair",
         id="off", name="target-role", value="Stopped")
     disabled = ElementTree.tostring(cib, "unicode")
+    # Once the guest has run, its ownership record decides.
+    assert advice_without_node3(cluster, disabled) == "kemarictl start new"
+    cluster.kemarid.pairs["new"] = {"generation": 0}
     assert not advice_without_node3(cluster, disabled)
 
 
